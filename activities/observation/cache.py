@@ -14,7 +14,7 @@ from time import monotonic
 
 from activities.support import clock
 from wdrip.clients.kubernetes.api import MAX_SINGLE_NODE_READS, ClusterApi
-from wdrip.clients.kubernetes.objects.nodes import capacity_signature, node_capacity
+from wdrip.clients.kubernetes.objects.nodes import capacity_signature, is_summary, node_capacity
 from wdrip.clients.kubernetes.objects.pods import pod_state
 from wdrip.clients.kubernetes.stream import (
     PODS,
@@ -166,7 +166,7 @@ class NodeCache:
         # Each entry is (signature, capacity). The next read compares the signature to detect a change.
         entries = [
             known[node["metadata"]["name"]]
-            if _is_summary(node)
+            if is_summary(node)
             else (capacity_signature(node), node_capacity(node, ""))
             for node in nodes
         ]
@@ -188,7 +188,7 @@ def _read_changed_nodes(api: ClusterApi, known: dict[str, tuple[object, NodeCapa
     changed = [
         name
         for name, node in nodes.items()
-        if _is_summary(node) and (name not in known or known[name][0] != capacity_signature(node))
+        if is_summary(node) and (name not in known or known[name][0] != capacity_signature(node))
     ]
     if len(changed) > MAX_SINGLE_NODE_READS:
         return None
@@ -197,10 +197,6 @@ def _read_changed_nodes(api: ClusterApi, known: dict[str, tuple[object, NodeCapa
             return None
         nodes[name] = node
     return list(nodes.values())
-
-
-def _is_summary(node: Json) -> bool:
-    return "spec" not in node
 
 
 def _is_steady(node: NodeCapacity, now: datetime) -> bool:

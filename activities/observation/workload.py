@@ -11,6 +11,7 @@ from typing import Any, Self, TypeVar
 
 from activities.observation.cache import NodeCache, WorkloadCache
 from activities.observation.join_check import describe_problems, find_join_problems
+from activities.observation.tainted_nodes import with_tainted_nodes
 from wdrip import names
 from wdrip.clients.errors import ThrottledError
 from wdrip.clients.kubernetes.api import REACH_SECONDS, ClusterApi
@@ -248,6 +249,7 @@ def _read_nodes(
     else:
         raw = api.list_nodes() if full else api.list_node_summaries()
         capacities = ()
+    raw = with_tainted_nodes(api, raw)
     return capacities, tuple(node_state(node, manages_pod_network=api.manages_pod_network) for node in raw)
 
 

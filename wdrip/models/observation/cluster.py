@@ -146,6 +146,9 @@ class NodeState(WorkflowState):
     """When its kubelet last renewed the Node's lease, which it does every 10 s."""
     crashing: bool = False
     """True if its kubelet is in a crash loop: it reports Ready after each start, but does no work."""
+    impairment: Text = Field("", exclude_if=lambda impairment: not impairment)
+    """The oldest condition or taint for which it rejects pods even while it is Ready, e.g. `DiskPressure`."""
+    impaired_since: AwareDatetime | None = Field(None, exclude_if=lambda since: since is None)
     oom_killed: tuple[str, ...] = ()
     """The processes that the kernel killed for lack of memory, e.g. `etcd`, from the kubelet's Events of the
     last hour. A kubelet that has just started reports all of them since the machine booted."""

@@ -5,6 +5,9 @@ from pydantic import AwareDatetime, Field
 from wdrip.models.base.text import Text
 from wdrip.models.base.workflow_state import WorkflowState
 
+IMPAIRED_NODES = "nodes"
+"""The subject of the shortfall, and of the stall, of the Nodes that are Ready but reject pods."""
+
 
 class Shortfall(WorkflowState):
     """The masters, a node pool, or the rest of a cluster, while it is short of its declared state."""

@@ -10,6 +10,7 @@ from wdrip.models.base.text import truncate_bytes
 from wdrip.models.cluster.operation import CLUSTER_AND_BACKUPS
 from wdrip.models.config.notifications import Language
 from wdrip.models.events.event import Event
+from wdrip.models.reconcile.shortfall import IMPAIRED_NODES
 
 MAX_TEXT_BYTES = 1900
 """WeCom accepts 2,048 bytes, which is the lowest limit of all services."""
@@ -330,6 +331,17 @@ _STALLED = Wording(
 _NO_LONGER_STALLED = Wording(
     _both("{subject} is no longer stalled", "{subject} 已不再停滞"), _WATCHING, _STATUS
 )
+_IMPAIRED = Wording(
+    _both("a Node has rejected pods for 30 minutes", "有节点已持续 30 分钟拒绝 Pod"),
+    _both(
+        "wdrip does not heal a Node that is Ready. Remove the cause.",
+        "wdrip 不会修复处于 Ready 状态的节点。请排除上述原因。",
+    ),
+    _STATUS,
+)
+_NO_LONGER_IMPAIRED = Wording(
+    _both("the alert about Nodes that reject pods has ended", "节点拒绝 Pod 的告警已解除"), _WATCHING, _STATUS
+)
 _OVERLOADED = Wording(
     _both("master {subject} is overloaded", "Master {subject} 已过载"),
     _both(
@@ -416,7 +428,8 @@ def _choose_wording(event: Event) -> Wording:
         return _APPROVED
     if event.kind is EventKind.APPROVAL_NEEDED and event.until:
         return _APPROVED_BY_POLICY_LATER
-    if wordings := _OF_REASON.get(event.reason):
+    is_impaired = (event.reason, event.subject) == (Reason.STALLED, IMPAIRED_NODES)
+    if wordings := (_IMPAIRED, _NO_LONGER_IMPAIRED) if is_impaired else _OF_REASON.get(event.reason):
         return wordings[event.resolved]
     if (event.reason, event.subject) == ("delete", CLUSTER_AND_BACKUPS):
         return _BACKUPS_NOT_DELETED

@@ -1,9 +1,10 @@
 """Measures how far the masters, each node pool and the rest of a cluster are from their declared state.
 
-A part is short of that state while its planner has a step or a wait for it, whatever the reason.
+A part is short of that state while its planner has a step or a wait for it, whatever the reason. The Nodes
+that are Ready but reject pods are a part of their own, so that a pool's progress does not hide them.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from functools import cached_property
@@ -14,10 +15,12 @@ from wdrip.models.observation.cluster import ApiRead, MachineState, NodePoolStat
 from wdrip.models.observation.workload import NodeCapacity, PoolObservation, ScalingDecision
 from wdrip.models.reconcile.decision import Decision, Settled, Wait, first_of
 from wdrip.models.reconcile.memory import PoolMemory
+from wdrip.models.reconcile.shortfall import IMPAIRED_NODES
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.change.proxy_mode import count_turns_left
 from wdrip.planning.facts.blockers import finalizer_blocker
 from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.facts.impaired_nodes import advise_on_impairment, describe_impairment, list_impaired
 from wdrip.planning.facts.system_events import find_near
 from wdrip.planning.gates.machine_guards import guard_step, wait_for_reads
 from wdrip.planning.gates.pause import is_node_pause
@@ -71,7 +74,10 @@ class Gap:
     """False if the counts could not be read."""
     replaced: datetime | None = None
     """When a replacement last advanced, if the part has its size and replaces machines because of ECS
-    maintenance, spot reclaims or a volume's zone. The distance does not shrink while one follows another."""
+    maintenance, spot reclaims or a volume's zone. The distance does not shrink while one follows another.
+    For IMPAIRED_NODES, when the oldest impairment began, so that brief ones in a row are no stall."""
+    remedy: str = ""
+    """What a user can do, if no planner works on the gap."""
 
     def distance_to(self, size: int) -> int:
         """Count the changes that are left to reach that size. A launch counts once its machine works."""
@@ -85,6 +91,19 @@ def _look_past_pause(decision: Decision, other: Decision) -> Decision:
 
 def find_gaps(plane: ControlPlane, observed: Observed, plan: Plan) -> list[Gap]:
     """Return a gap for each part of the cluster that is short of its declared state."""
+    return [*_measure_planned_work(plane, observed, plan), *_measure_impaired(plane)]
+
+
+def _measure_impaired(plane: ControlPlane) -> Iterator[Gap]:
+    if nodes := list_impaired(plane):
+        wait, oldest = Wait(message=describe_impairment(nodes)), nodes[0]
+        yield Gap(IMPAIRED_NODES, wait, replaced=oldest.impaired_since, remedy=advise_on_impairment(oldest))
+    elif not plane.nodes_readable and IMPAIRED_NODES in plane.memory.shortfalls:
+        wait = Wait(message="a Node rejected pods when wdrip could last read the Nodes")
+        yield Gap(IMPAIRED_NODES, wait, is_measured=False, remedy="check it once the Nodes can be listed")
+
+
+def _measure_planned_work(plane: ControlPlane, observed: Observed, plan: Plan) -> list[Gap]:
     decision = _decide_masters(plane, plan)
     gaps = [] if isinstance(decision, Settled) else [_measure_masters(plane, decision)]
     if not plan.complete:
@@ -105,7 +124,7 @@ def find_gaps(plane: ControlPlane, observed: Observed, plan: Plan) -> list[Gap]:
 def _list_unmeasured(plane: ControlPlane, plan: Plan, of_masters: Sequence[Gap]) -> list[Gap]:
     """Return the gaps of the pools and the cluster, for a pass that could not plan for them."""
     # Whatever was short at the last observation is not known to have recovered.
-    subjects = plane.memory.shortfalls.keys() - {MASTER_SET}
+    subjects = plane.memory.shortfalls.keys() - {MASTER_SET, IMPAIRED_NODES}
     reads = wait_for_reads(plane, ApiRead.NODES, ApiRead.NODE_POOLS)
     # The masters' gap cannot stand for this failure: it has another cause, and its own progress.
     only_pools_hidden = plane.nodes_readable and isinstance(reads, Wait)

@@ -71,10 +71,8 @@ def track_progress(plane: ControlPlane, gaps: Sequence[Gap], step: Act | None = 
     actions = []
     for gap in sorted(stalled, key=lambda gap: (shortfalls[gap.subject].since, gap.subject))[:MAX_STALLS]:
         shortfall = shortfalls[gap.subject]
-        failure = _find_last_failure(memory, gap.subject, shortfall.since)
-        name = plane.record.name if plane.record else "NAME"
-        shortfalls[gap.subject] = shortfall.model_copy(update={"remedy": _advise(name, gap, failure)})
-        message = f"{gap.subject} has stalled: {_describe_cause(gap, failure)}"
+        message, remedy = _explain(plane, gap, shortfall.since)
+        shortfalls[gap.subject] = shortfall.model_copy(update={"remedy": remedy})
         actions.append(ActionNeeded(reason=Reason.STALLED, message=message, subject=gap.subject))
     return Stalls(shortfalls, tuple(actions))
 
@@ -117,6 +115,15 @@ def _update(before: Shortfall | None, gap: Gap, now: datetime) -> Shortfall:
     is_same_goal = gap.size == before.size and is_same_spec
     closest = min(distance, before.distance) if is_same_goal else distance
     return current.model_copy(update={"since": min(before.since, now), "distance": closest})
+
+
+def _explain(plane: ControlPlane, gap: Gap, since: datetime) -> tuple[str, str]:
+    """Return the message and the remedy of a stall."""
+    if gap.remedy:
+        return _describe_cause(gap, None), gap.remedy
+    failure = _find_last_failure(plane.memory, gap.subject, since)
+    name = plane.record.name if plane.record else "NAME"
+    return f"{gap.subject} has stalled: {_describe_cause(gap, failure)}", _advise(name, gap, failure)
 
 
 def _find_last_failure(memory: Memory, subject: str, since: datetime) -> Attempt | None:

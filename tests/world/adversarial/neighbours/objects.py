@@ -23,6 +23,12 @@ _READY = {
     Health.UNKNOWN: ("Unknown", "NodeStatusUnknown", "Kubelet stopped posting node status."),
 }
 _CONDITION_TAINTS = {Health.UNHEALTHY: "not-ready", Health.UNKNOWN: "unreachable"}
+PRESSURE_TAINTS = {
+    "DiskPressure": "disk-pressure",
+    "MemoryPressure": "memory-pressure",
+    "PIDPressure": "pid-pressure",
+    "NetworkUnavailable": "network-unavailable",
+}
 
 
 def timestamp(moment: datetime) -> str:
@@ -58,6 +64,8 @@ class ApiNode(Node):
     annotations: dict[str, str] = field(default_factory=dict)
     taints: list[Json] = field(default_factory=list)
     """Without those that follow from its condition and its cordon."""
+    pressure: dict[str, datetime] = field(default_factory=dict)
+    """Since when each condition such as `DiskPressure` has been true."""
     avoided: Json | None = None
     """wdrip's `PreferNoSchedule` taint, if the Node has it."""
     finalizers: list[str] = field(default_factory=list)
@@ -77,7 +85,7 @@ class ApiNode(Node):
     @property
     def is_open(self) -> bool:
         """Whether the scheduler puts pods without tolerations on it."""
-        return self.ready and not self.unschedulable and not self.taints
+        return self.ready and not self.unschedulable and not self.taints and not self.pressure
 
     @property
     def json(self) -> Json:
@@ -108,6 +116,15 @@ class ApiNode(Node):
                     "fieldsV1": owned,
                 }
             ]
+        conditions = [ready | {"lastTransitionTime": since}]
+        for kind, began in self.pressure.items():
+            conditions.append({"type": kind, "status": "True", "lastTransitionTime": timestamp(began)})
+            taints.append({"key": f"node.kubernetes.io/{PRESSURE_TAINTS[kind]}", "effect": "NoSchedule"})
+        if self.pressure or self.taints:
+            changed = timestamp(max([self.created, *self.pressure.values()]))
+            owned = {"f:spec": {"f:taints": {}}}
+            entry = {"manager": "kube-controller-manager", "time": changed, "fieldsV1": owned}
+            metadata.setdefault("managedFields", []).append(entry)
         if self.user_labels:
             owned = {"f:metadata": {"f:labels": {f"f:{key}": {} for key in self.user_labels}}}
             metadata.setdefault("managedFields", []).append({"manager": "kubectl-label", "fieldsV1": owned})
@@ -121,7 +138,7 @@ class ApiNode(Node):
             "metadata": metadata,
             "spec": spec | ({"taints": taints} if taints else {}),
             "status": {
-                "conditions": [ready | {"lastTransitionTime": since}],
+                "conditions": conditions,
                 "allocatable": {"cpu": str(self.cpu), "memory": "7800Mi", "pods": "110", **devices},
                 **({"volumesAttached": attached} if attached else {}),
             },

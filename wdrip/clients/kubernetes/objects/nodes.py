@@ -52,6 +52,10 @@ KUBELET_STARTED, OUT_OF_MEMORY = "Starting", "SystemOOM"
 
 _VICTIM = re.compile(r"victim process: ([^,]+)")
 
+_IMPAIRING_CONDITIONS = ("DiskPressure", "MemoryPressure", "PIDPressure", "NetworkUnavailable")
+_STARTUP_TAINTS = ("node.cloudprovider.kubernetes.io/uninitialized", "/agent-not-ready")
+"""The endings of the taints that a controller removes from a new Node. Any other taint may be deliberate."""
+
 
 def node_state(
     node: Json, lease_renewed: datetime | None = None, *, manages_pod_network: bool = True
@@ -67,6 +71,7 @@ def node_state(
     labels = node["metadata"].get("labels") or {}
     cordon = _find_wdrip_cordon(node)
     annotations = get_map(node, "metadata", "annotations")
+    impairment, impaired_since = next(iter(find_impairments(node)), ("", None))
     return NodeState(
         name=node["metadata"]["name"],
         ready=ready,
@@ -77,6 +82,8 @@ def node_state(
         cordoned=parse_time(cordon.get("time")),
         created=parse_time(node["metadata"].get("creationTimestamp")),
         lease_renewed=lease_renewed,
+        impairment=impairment,
+        impaired_since=impaired_since,
         node_pool=labels.get(names.TAG_NODE_POOL, ""),
         topology_labels=tuple(key for key in (REGION, ZONE, INSTANCE_TYPE, SPOT_STRATEGY) if key in labels),
         deleted=deleted_at(node),
@@ -93,6 +100,26 @@ def node_state(
         credentials=annotations.get(names.ANNOTATION_CREDENTIALS, ""),
         credentials_updated=_parse_annotated_time(annotations.get(names.ANNOTATION_CREDENTIALS_UPDATED)),
     )
+
+
+def is_summary(node: Json) -> bool:
+    """True if the Node has only its metadata and Ready condition, see `ClusterApi.list_node_summaries`."""
+    return "spec" not in node
+
+
+def find_impairments(node: Json) -> list[tuple[str, datetime | None]]:
+    """Return the conditions and taints for which a Ready Node rejects pods, and since when; oldest first."""
+    found = [
+        (condition["type"], parse_time(condition.get("lastTransitionTime")))
+        for condition in get_list(get_map(node, "status"), "conditions")
+        if condition["type"] in _IMPAIRING_CONDITIONS and condition.get("status") == "True"
+    ]
+    found += [
+        (taint["key"], parse_time(node["metadata"].get("creationTimestamp")))
+        for taint in get_list(get_map(node, "spec"), "taints")
+        if taint["key"].endswith(_STARTUP_TAINTS) and taint["effect"] != "PreferNoSchedule"
+    ]
+    return sorted(found, key=lambda item: item[1].timestamp() if item[1] else 0)
 
 
 def _parse_annotated_time(text: str | None) -> datetime | None:
@@ -185,16 +212,22 @@ def capacity_signature(node: Json) -> object:
 
     It needs only the metadata, and heartbeats do not change it. None if the Node has no managedFields.
     """
-    metadata, taints, resources = node["metadata"], [], set[str]()
+    metadata, taints, resources = node["metadata"], taint_signature(node), set[str]()
     if not metadata.get("managedFields"):
         return None
     for entry in metadata["managedFields"]:
-        fields = entry.get("fieldsV1") or {}
-        resources.update(get_map(fields, "f:status", "f:allocatable"))
-        # The taints are one field, which belongs to whoever has changed it last.
-        if "f:taints" in get_map(fields, "f:spec"):
-            taints.append((entry.get("manager"), entry.get("time")))
+        resources.update(get_map(entry, "fieldsV1", "f:status", "f:allocatable"))
     return metadata.get("uid"), metadata.get("labels"), metadata.get("annotations"), taints, resources
+
+
+def taint_signature(node: Json) -> tuple[object, ...]:
+    """Return a value that changes with a Node's taints; empty if it has none. It needs only the metadata."""
+    # The taints are one field, which belongs to whoever has changed it last.
+    return tuple(
+        (entry.get("manager"), entry.get("time"))
+        for entry in get_list(node["metadata"], "managedFields")
+        if "f:taints" in get_map(entry, "fieldsV1", "f:spec")
+    )
 
 
 def attachable_volumes(csi_node: Json) -> dict[str, int]:

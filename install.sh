@@ -5,14 +5,21 @@
 # code, so an installation must never change it under a running worker.
 #
 # macOS has bash 3.2 and BSD's tools, so use no GNU options, and no arrays: an empty one fails there under `set -u`.
+#
+# The braces make the shell read the whole script first, so that a download that breaks off runs nothing.
+{
 set -eu
+
+# In a release's copy of this script, hack/release.sh sets this to the URL of the release's SHA256SUMS.
+published=''
 
 usage() {
   cat <<'EOT'
 usage: install.sh [--prefix DIR] [--bin DIR] [--local] [SOURCE]
 
-  SOURCE        a checkout, a wheel, or a git URL with an optional #BRANCH or
-                #TAG; by default the checkout that has this script
+  SOURCE        a checkout, a wheel, a git URL with an optional #BRANCH or
+                #TAG, or the URL or path of a release's SHA256SUMS; by default
+                the release or the checkout that has this script
   --prefix DIR  where the environments are; default /opt/wdrip
   --bin DIR     where the link `wdrip` is; default /usr/local/bin
   --local       also install what `wdrip up` needs
@@ -38,20 +45,67 @@ require_writable() {
   fi
 }
 
+# Copies a file from beside the release's SHA256SUMS into $work. The messages omit the URL, which may have a password.
+download() {
+  local from="${source%SHA256SUMS}$1" redirects='=https'
+  case $source in
+    http://*) redirects='=http,https' ;;
+    *://*) ;;
+    *)
+      cp -- "$from" "$work/$1" 2>/dev/null || reject "SOURCE: cannot read $from; put all files of the release there"
+      return
+      ;;
+  esac
+  command -v curl >/dev/null || reject "SOURCE: a release's URL needs curl; install it"
+  curl --fail --silent --show-error --globoff --location --proto-redir "$redirects" --retry 3 \
+    --connect-timeout 20 --speed-time 30 --speed-limit 100 --output "$work/$1" --url "$from" ||
+    reject "SOURCE: cannot download $1; try again, or name the SHA256SUMS of a mirror (in a pipe: bash -s -- URL/SHA256SUMS)"
+}
+
+download_verified() {
+  local checksum
+  download "$1"
+  # Not every macOS has sha256sum.
+  checksum=$("$python" -I -c 'import hashlib, sys; print(hashlib.sha256(sys.stdin.buffer.read()).hexdigest())' <"$work/$1")
+  grep -Fqx "$checksum  $1" "$work/SHA256SUMS" ||
+    reject "SOURCE: $1 does not match SHA256SUMS; try again, or use another copy of the release"
+}
+
+unpack_wheel() {
+  "$python" -m zipfile --extract "$1" "$work/source" 2>/dev/null || reject "SOURCE: $1 is not a wheel; check the path"
+}
+
+fetch_release() {
+  local wheel name
+  download SHA256SUMS
+  wheel=$(LC_ALL=C sed -n 's/^[0-9a-f]*  \(wdrip-[A-Za-z0-9._+-]*\.whl\)$/\1/p' "$work/SHA256SUMS")
+  case $wheel in
+    '' | *[[:space:]]*) reject "SOURCE: SHA256SUMS does not list exactly one wheel of wdrip; check the address, and any proxy" ;;
+  esac
+  download_verified "$wheel"
+  mkdir -p "$work/source/requirements"
+  for name in build.txt runtime.txt; do
+    download_verified "requirements-$name"
+    mv "$work/requirements-$name" "$work/source/requirements/$name"
+  done
+  package=$work/$wheel
+  unpack_wheel "$package"
+}
+
 # Puts the code into $work/source, and sets $package to what pip installs.
 fetch() {
   package=$work/source
   case $source in
+    SHA256SUMS | */SHA256SUMS) fetch_release ;;
     *://* | git@*)
-      command -v git >/dev/null || reject "SOURCE: a git URL needs git; install it"
+      command -v git >/dev/null || reject "SOURCE: a git URL needs git; install it, or name a release's SHA256SUMS"
       local url="${source#git+}" branch=''
       case $url in *'#'*) branch=--branch=${url#*#} ;; esac
       git -c advice.detachedHead=false clone --quiet --depth 1 ${branch:+"$branch"} -- "${url%%#*}" "$package" ||
-        reject "SOURCE: cannot be cloned; check the URL, and your access to it"
+        reject "SOURCE: cannot be cloned; check the URL and your access to it, or name a release's SHA256SUMS"
       ;;
     *.whl)
-      "$python" -m zipfile --extract "$source" "$package" 2>/dev/null ||
-        reject "SOURCE: $source is not a wheel; check the path"
+      unpack_wheel "$source"
       package=$(absolute_path "$source")
       ;;
     *)
@@ -73,7 +127,10 @@ fetch() {
 pip_install() {
   local environment="$1"
   shift
-  "$environment/bin/python" -m pip --disable-pip-version-check install --quiet "$@"
+  "$environment/bin/python" -m pip --disable-pip-version-check install --quiet "$@" || {
+    echo "wdrip: pip failed, as shown above; if it cannot reach its index, name a mirror in \$PIP_INDEX_URL" >&2
+    exit 1
+  }
 }
 
 install_into() {
@@ -82,6 +139,8 @@ install_into() {
     option=--no-build-isolation
     pip_install "$1" --require-hashes --requirement "$pinned/build.txt"
     pip_install "$1" --require-hashes ${option:+"$option"} --requirement "$pinned/runtime.txt"
+    # The environment may be in use, so try the new command before it replaces the old one.
+    (cd "$work/source" && "$1/bin/python" -B -m starters version >/dev/null) || exit 1
   fi
   # Forced: the command's code may differ although version and build id are the same.
   pip_install "$1" ${option:+"$option"} --force-reinstall --no-deps "$package"
@@ -91,7 +150,6 @@ install_into() {
   "$1/bin/wdrip" version >/dev/null
 }
 
-# A function, so that a download that breaks off runs nothing.
 main() {
   local prefix='' bin=''
   source='' extra='' python=${PYTHON:-python3}
@@ -112,8 +170,9 @@ main() {
     esac
     shift
   done
+  source=${source:-$published}
   if [ -z "$source" ]; then
-    [ -f "${BASH_SOURCE[0]:-}" ] || reject "SOURCE: is needed when the script is piped; add: -s -- GIT-URL"
+    [ -f "${BASH_SOURCE[0]:-}" ] || reject "SOURCE: is needed when a checkout's script is piped; add: -s -- GIT-URL"
     source=$(dirname "${BASH_SOURCE[0]}")
   fi
   "$python" -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null ||
@@ -153,3 +212,4 @@ main() {
 }
 
 main "$@"
+}

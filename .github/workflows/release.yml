@@ -15,15 +15,30 @@ jobs:
         with:
           persist-credentials: false
       - run: make wheel
+      - run: hack/release.sh "$GITHUB_REF_NAME" "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY"
       - uses: actions/upload-artifact@v4
         with:
-          name: wheel
-          path: dist/*.whl
+          name: release
+          path: dist
           if-no-files-found: error
       - run: make site
       - uses: actions/upload-pages-artifact@v4
         with:
           path: build/site
+  publish-release:
+    needs: build
+    runs-on: ubuntu-latest
+    timeout-minutes: 15
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          name: release
+      - run: gh release create "$GITHUB_REF_NAME" --verify-tag --notes-file release-notes.md release/*
+        env:
+          GH_REPO: ${{ github.repository }}
+          GH_TOKEN: ${{ github.token }}
   publish-site:
     needs: build
     runs-on: ubuntu-latest

@@ -11,12 +11,13 @@ _ROOT = Path(__file__).parents[2]
 _FILES = sorted(_ROOT.glob(".github/workflows/*.yml"))
 
 
-def test_workflows_run_only_make_targets_that_exist():
+def test_workflows_run_only_make_targets_that_exist_and_the_steps_of_a_release():
     targets = re.findall(r"^([a-z-]+):", (_ROOT / "Makefile").read_text(), re.MULTILINE)
     jobs = [job for file in _FILES for job in yaml.safe_load(file.read_text())["jobs"].values()]
     commands = {step["run"] for job in jobs for step in job["steps"] if "run" in step}
     assert "make test" in commands
-    assert commands <= {f"make {target}" for target in targets}
+    others = commands - {f"make {target}" for target in targets}
+    assert {command.partition(' "')[0] for command in others} == {"hack/release.sh", "gh release create"}
 
 
 @pytest.mark.long

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.deploy.busybox import link_busybox
+from tests.deploy.releases import DOWNLOADS, build_release, serve
 from wdrip import __version__
 
 _ROOT = Path(__file__).parents[2]
@@ -57,13 +58,14 @@ def test_another_program_of_the_name_stays(tmp_path):
 def test_scripts_use_no_gnu_options_and_no_syntax_that_old_shells_lack(script):
     subprocess.run(["sh", "-n", _ROOT / script], check=True)
     code = re.sub(r"(?m)^ *#.*", "", (_ROOT / script).read_text())
-    long_option = r"\b(?:chmod|cp|grep|ln|mkdir|mktemp|od|rm|tail|tar) --\w+"
-    assert re.findall(rf"{long_option}|realpath |readlink |/proc|\[@\]|mapfile|declare ", code) == []
+    long_option = r"\b(?:chmod|cp|grep|ln|mkdir|mktemp|mv|od|rm|sed|tail|tar) --\w+"
+    assert re.findall(r"realpath |readlink |sha256sum", code) == []
+    assert re.findall(rf"{long_option}|/proc|\[@\]|mapfile|declare ", code) == []
 
 
 @pytest.mark.long
 @pytest.mark.timeout(1200)
-def test_checkout_git_url_and_wheel_are_one_version_and_a_failed_upgrade_leaves_it(
+def test_release_checkout_git_url_and_wheel_are_one_version_and_a_failed_upgrade_leaves_it(
     tmp_path, tmp_path_factory
 ):
     """With BusyBox's tools and no compiler. BusyBox's shell reads the piped script: it has none of bash 4."""
@@ -84,6 +86,18 @@ def test_checkout_git_url_and_wheel_are_one_version_and_a_failed_upgrade_leaves_
     def run(*command):
         return subprocess.run(command, env={}, cwd="/", capture_output=True, text=True, check=True).stdout
 
+    Path(path, "curl").symlink_to(shutil.which("curl"))
+    with serve(tmp_path) as url:
+        assert build_release(tmp_path, url).returncode == 0
+        line = f"curl -sSL --retry 3 {url}{DOWNLOADS}/install.sh | bash -s -- --prefix opt --bin bin"
+        variables = os.environ | host | {"PYTHON": sys.executable}
+        subprocess.run(["sh", "-c", line], env=variables, cwd=tmp_path, check=True)
+    assert __version__ in run(tmp_path / "bin/wdrip", "version")
+    (pip,) = tmp_path.glob("opt/*/bin/pip")
+    installed = run(pip, "freeze", "--exclude", "wdrip").lower().replace("_", "-").split()
+    pinned = {word for file in tmp_path.glob("release/*.txt") for word in file.read_text().split()}
+    assert set(installed) <= pinned
+
     for given in (source, f"file://{source}#v1", wheel):
         done = install(tmp_path, given, piped=isinstance(given, str), shell="ash", **host)
         assert done.returncode == 0, done.stderr
@@ -99,3 +113,4 @@ def test_checkout_git_url_and_wheel_are_one_version_and_a_failed_upgrade_leaves_
     assert install(tmp_path, source, PIP_NO_INDEX="1").returncode == 1
     assert list((tmp_path / "opt").iterdir()) == [environment]
     assert (tmp_path / "bin/wdrip").resolve() == environment / "bin/wdrip"
+    assert __version__ in run(tmp_path / "bin/wdrip", "version")

@@ -44,6 +44,7 @@ from wdrip.models.observation.cluster import (
     NodeState,
 )
 from wdrip.models.observation.workload import BudgetState, NodeCapacity, NodeLoad, PodState, VolumeState
+from wdrip.planning.pools.disk_zones import is_waiting
 from wdrip.planning.pools.drain import loads_by_node, node_load
 from wdrip.planning.pools.shrink import MAX_REMOVALS
 
@@ -282,9 +283,15 @@ def _with_pods(api: ClusterApi, reads: ApiReads, view: ApiView, pods: tuple[PodS
     """Return the view with the pods, attach limits and PodDisruptionBudgets that the autoscaler needs."""
     volumes = reads.get(ApiRead.VOLUMES, lambda: _read_volumes(api, pods))
     budgets = reads.get(ApiRead.BUDGETS, lambda: tuple(map(budget_state, api.list_budgets())))
-    # Without the volumes, it is unknown in which zone a pending pod with claims can run.
-    usable, attachable, states = volumes or (tuple(pod for pod in pods if pod.node or not pod.claims), {}, ())
+    usable, attachable, states = volumes or (tuple(map(_without_volumes, pods)), {}, ())
     return replace(view, pods=usable, attachable=attachable, volumes=states, budgets=budgets or ())
+
+
+def _without_volumes(pod: PodState) -> PodState:
+    """Keep the autoscaler from launching a machine for a pending pod whose volumes may be in any zone."""
+    if pod.unplaceable or not is_waiting(pod):
+        return pod
+    return pod.model_copy(update={"unplaceable": "its volumes cannot be read"})
 
 
 def _with_control_plane(

@@ -5,7 +5,7 @@ import pytest
 from tests.world.adversarial.history import POOL, Workers
 from tests.world.adversarial.neighbours.history import ListFails, SharedStage, TaintStays
 from tests.world.adversarial.neighbours.refusals import CILIUM
-from tests.world.adversarial.test_stalls import MINUTE, exit_code, notifications
+from tests.world.adversarial.reports import MINUTE, exit_code, notifications
 
 
 def press(stage, hosts, kind="DiskPressure"):

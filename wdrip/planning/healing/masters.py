@@ -295,6 +295,7 @@ def _repair_joins(plane: ControlPlane) -> Act | Wait | None:
     ]
     # An outdated master's kubeadm may not know the version that it would write.
     masters = [master for master in masters if master.id not in plane.outdated.ids] or masters
+    masters = [master for master in masters if not plane.is_paused(master.id)] or masters
     if until is not None or not masters:
         message = blockers.describe_damage(plane.observation, plane.memory)
         return Wait(message=message, until=until, reason_code=Reason.JOINS_BROKEN)

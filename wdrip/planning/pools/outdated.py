@@ -276,6 +276,8 @@ def _list_attempts(plane: ControlPlane, pool: NodePoolState) -> list[Attempt]:
 def _has_last_launch_failed(attempts: Sequence[Attempt]) -> bool:
     """True if any launch of the latest batch failed. A batch's launches share their start time."""
     launches = [attempt for attempt in attempts if attempt.step is StepKind.GROW_POOLS]
+    # A failed launch for a pending pod's disk says nothing about the other zones.
+    launches = [launch for launch in launches if launch.rollout or not launch.only_in]
     last_batch = (launch for launch in launches if launch.started == launches[-1].started)
     return any(launch.outcome is Outcome.FAILED for launch in last_batch)
 

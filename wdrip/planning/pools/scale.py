@@ -270,8 +270,16 @@ def _plan_rollout(context: PoolContext) -> Decision | None:
     return (
         wait_for_uncertain(context.plane, machines.active)
         or shrink.remove_unneeded(context)
+        or _move_before_replacing(context)
         or rollout.replace_next(context)
     )
+
+
+def _move_before_replacing(context: PoolContext) -> Act | None:
+    """Launch the machine for a pending pod's disk before the rollout's next batch, which may take hours."""
+    # It is no launch of the rollout, which must not stop because that zone is sold out.
+    launch = None if context.surplus else grow.launch_for_disks(replace(context, rollout=Rollout()))
+    return launch if isinstance(launch, Act) else None
 
 
 def _count_allowed_surge(context: PoolContext) -> int:

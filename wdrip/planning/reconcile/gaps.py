@@ -14,7 +14,7 @@ from wdrip.models.base.refusal import describe_failure
 from wdrip.models.observation.cluster import ApiRead, MachineState, NodePoolState, NodeState, Observed
 from wdrip.models.observation.workload import NodeCapacity, PoolObservation, ScalingDecision
 from wdrip.models.reconcile.decision import Decision, Settled, Wait, first_of
-from wdrip.models.reconcile.memory import PoolMemory
+from wdrip.models.reconcile.memory import Outcome, PoolMemory
 from wdrip.models.reconcile.shortfall import IMPAIRED_NODES
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.change.proxy_mode import count_turns_left
@@ -29,6 +29,7 @@ from wdrip.planning.masters.scale import plan_masters
 from wdrip.planning.pools.accepted import for_new_machines
 from wdrip.planning.pools.autoscaler.startup import StuckNode, find_stuck_node, is_starting
 from wdrip.planning.pools.backoff import why_unavailable, why_zone_is_unavailable
+from wdrip.planning.pools.disk_zones import is_waiting
 from wdrip.planning.pools.machines import PoolMachines, classify_machines
 from wdrip.planning.pools.outdated import find_rollout
 from wdrip.planning.pools.reclaims import list_unhandled
@@ -52,6 +53,9 @@ _NEEDS_HEALTHY_MASTERS = (
     Reason.ETCD_UNKNOWN,
 )
 """The waits of the masters' scaling that an unhealthy master with a paused Node can cause."""
+
+_SKIPPED_IN_BACKOFF = (StepKind.RENEW_CERTIFICATES, StepKind.DEFRAGMENT, StepKind.TAG_MACHINES)
+"""The planners of these steps look settled between two tries, so that nothing waits for them."""
 
 
 @dataclass(frozen=True)
@@ -118,7 +122,19 @@ def _measure_planned_work(plane: ControlPlane, observed: Observed, plan: Plan) -
         rest = plan.upkeep
     else:
         rest = first_of((plan.upkeep, plan.stage))
+    if isinstance(rest, Settled) or is_node_pause(rest):
+        rest = _wait_for_skipped_retry(plane) or rest
     return gaps if isinstance(rest, Settled) else [*gaps, _measure_rest(plane, rest)]
+
+
+def _wait_for_skipped_retry(plane: ControlPlane) -> Wait | None:
+    """Return a wait if one of `_SKIPPED_IN_BACKOFF` has failed, and its next try is not due yet."""
+    for attempt in reversed(plane.memory.attempts):
+        has_failed = attempt.step in _SKIPPED_IN_BACKOFF and attempt.outcome is Outcome.FAILED
+        if has_failed and plane.pause_until(attempt.subject, attempt.step):
+            message = attempt.describe_failure(f"{attempt.step.value} of {attempt.subject} failed: ")
+            return Wait(message=message, reason_code=Reason.STEP_FAILED)
+    return None
 
 
 def _list_unmeasured(plane: ControlPlane, plan: Plan, of_masters: Sequence[Gap]) -> list[Gap]:
@@ -225,6 +241,9 @@ class _Pool:
             why = self._why_pods_wait(machines) if scaling and scaling.unplaced else ""
             if why:
                 decision = Wait(message=why)
+            elif disks := self._facts.disk_waits:
+                message = f"pod {disks[0].pod} needs a machine in {disks[0].zone}, where its volume is"
+                decision = Wait(message=message, reason_code=Reason.DISK_ZONE_MISSING)
             elif isinstance(decision, Settled):
                 if len(usable) >= size:
                     return None
@@ -256,9 +275,12 @@ class _Pool:
 
     def _wait_if_blind(self) -> Wait | None:
         """Return a wait if a failed read hides which machines the pool's pods need."""
-        pool, facts, pods = self.pool, self._facts, wait_for_reads(self.plane, ApiRead.PODS)
-        if pool.spec.autoscaling and not pool.deleting and isinstance(pods, Wait):
-            return pods
+        pool, facts, workload = self.pool, self._facts, self.observed.workload
+        read = wait_for_reads(self.plane, ApiRead.PODS, ApiRead.VOLUMES)
+        # Without the pods there is no workload. The volumes matter only for a pending pod that has a claim.
+        is_autoscaled = pool.spec.autoscaling is not None and not pool.deleting
+        if is_autoscaled and isinstance(read, Wait) and (not workload or any(map(is_waiting, workload.pods))):
+            return read
         if not facts.spare_nodes_unknown:
             return None
         zones = ", ".join(facts.disk_zones) or "the zone of its volume"

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# `test.sh fast` runs lint and the fast tests; `test.sh all` then runs those marked `slow`, and the shorter tests on
-# real machines.
+# `test.sh fast` runs lint, and the fast tests in a random order. `test.sh all` runs lint and every test that is not
+# marked `long`.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -28,7 +28,7 @@ start_in_background() {
 
 run_tests() {
   # More processes than cores, because many tests wait for a server.
-  "${pytest[@]}" -m "not machines and not long and $1" --numprocesses "${PROCESSES:-4}" --dist loadfile --durations 15
+  "${pytest[@]}" -m "not machines and not long $1" --numprocesses "${PROCESSES:-4}" --dist loadfile --durations 15 "${@:2}"
 }
 
 # A host that stalls can make real machines miss a deadline. So a test on machines, and no other, gets a second run.
@@ -56,16 +56,19 @@ linting=$!
 # In a fresh clone, compile the tests once: otherwise all processes do it at the same time. The run reports errors.
 compgen -G 'tests/__pycache__/test_*-pytest-*.pyc' >/dev/null || "${pytest[@]}" --collect-only -qq >/dev/null || true
 code=0
-run_tests "not slow" || code=$?
+if [ "$1" = fast ]; then
+  WDRIP_TEST_SEED=${WDRIP_TEST_SEED:-$RANDOM} run_tests "and not slow" --no-loadscope-reorder || code=$?
+else
+  # The test of the worker's unit needs systemd-analyze.
+  hack/apt-install.sh systemd
+  run_tests "" || code=$?
+fi
 wait "$linting" || {
   echo "wdrip: lint failed: its findings are above the tests' output, and 'make lint' shows them again" >&2
   exit 1
 }
 [ "$code" -eq 0 ] || exit "$code"
 if [ "$1" = all ]; then
-  # The test of the worker's unit needs systemd-analyze.
-  hack/apt-install.sh systemd
-  run_tests slow
   # Not beside the tests above: with nothing cached, this takes both cores for about half an hour.
   hack/prepare-machines.sh 1.20.2 1.37.3
   run_machine_tests

@@ -12,10 +12,9 @@ from temporalio.worker._workflow import _WorkflowWorker
 
 from tests import fast_keys
 from tests.abandoned import remove_abandoned
-from tests.streams import pytest_xdist_make_scheduler
 from wdrip.process_exit import exit_process
 
-__all__ = ["pytest_xdist_make_scheduler"]
+pytest_plugins = ["tests.isolation", "tests.suites", "tests.streams"]
 
 # A test run shares its processors with real machines: how long one example takes says nothing.
 _UNTIMED = settings(deadline=None, suppress_health_check=[HealthCheck.too_slow], database=None)
@@ -49,12 +48,6 @@ os.environ.setdefault("no_proxy", "127.0.0.1")
 
 # With Python's own thresholds, the garbage collector examines all loaded modules again and again.
 gc.set_threshold(50_000, 10, 10)
-
-
-@pytest.hookimpl(tryfirst=True)
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Note the long tests for tests/test_long_parts.py, before `-m` deselects them."""
-    config.long_test_files = {item.path for item in items if item.get_closest_marker("long")}
 
 
 def pytest_collection_finish() -> None:

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from wdrip.package import NEWEST_VERSION, OLDEST_VERSION
+from wdrip.planning.create.versions import KNOWN_RELEASES
 
 MAX_MINUTES = 40
 HISTORIES, RECORDING_SEARCH = "histories", "recording-search"
@@ -34,6 +35,8 @@ class Part:
     versions: tuple[str, ...] = (OLDEST_VERSION,)
     addons: tuple[str, ...] = ()
     has_virtual_machines: bool = False
+    is_parallel: bool = False
+    """Only without machines: on two cores, a second cluster makes tests miss their deadlines."""
 
 
 def _e2e(*subjects: str) -> tuple[str, ...]:
@@ -44,6 +47,20 @@ def _e2e(*subjects: str) -> tuple[str, ...]:
 _BOTH = (OLDEST_VERSION, NEWEST_VERSION)
 
 PARTS = {
+    "simulation": Part(
+        "the planners through long simulated faults, without machines",
+        5,
+        (_WORLD, "tests/wdrip/planning"),
+        versions=(),
+        is_parallel=True,
+    ),
+    "workflows": Part(
+        "interrupted workflows and commands, and their advice, without machines",
+        10,
+        ("tests/workflows", "tests/starters", *_e2e("cloud_troubles", "diagnose")),
+        versions=(),
+        is_parallel=True,
+    ),
     "create": Part(
         "interrupted creates, contexts, own network, growth",
         25,
@@ -52,7 +69,7 @@ PARTS = {
     "nodes": Part(
         "scripts on machines, the pod network, built packages",
         38,
-        (*_e2e("node_operations", "pod_network"), "tests/wdrip"),
+        (*_e2e("node_operations", "pod_network"), "tests/wdrip/nodes", "tests/wdrip/package"),
         _BOTH,
     ),
     "networks": Part(
@@ -72,6 +89,7 @@ PARTS = {
     "node-setup": Part("own files and commands, their rollout and recovery", 20, _e2e("node_setup"), _BOTH),
     "spot": Part("reclaimed spot instances, and the fallback", 25, _e2e("spot"), _BOTH),
     "recovery": Part("recovery in place and onto another cluster", 25, _e2e("recovery")),
+    "backups": Part("drills, damaged backups, crashes, retention", 10, _e2e("backups")),
     "continuous": Part("deltas, undo, point-in-time recovery", 20, _e2e("continuous_backup"), _BOTH),
     "recorder": Part(
         "the recorders of three etcd members, one fault at a time",
@@ -100,12 +118,15 @@ PARTS = {
         _BOTH,
         ("metrics-server", "network-policy"),
     ),
-    "previous-minor": Part(
-        "the previous minor version", 15, _e2e("previous_minor"), (OLDEST_VERSION, "1.36.8")
+    "minor-versions": Part(
+        "each minor version: a worker node, a backup, a recovery", 30, _e2e("minor_versions"), KNOWN_RELEASES
     ),
     "upgrade": Part("1.36 to 1.37, and its rollback", 40, _e2e("upgrade"), (*_BOTH, "1.36.8")),
     "workloads": Part(
         "local volumes in an upgrade, pods that cannot move", 20, _e2e("workloads"), (*_BOTH, "1.36.8")
+    ),
+    "replacement": Part(
+        "a change replaces machines, except one with a local volume", 15, _e2e("rollout"), _BOTH
     ),
     "apply": Part("many fields in one change, crashes, a failing master", 15, _e2e("apply"), _BOTH),
     "proxy-mode": Part(
@@ -166,7 +187,7 @@ PARTS = {
     "install": Part("install.sh, a build on arm64, compose with its .env, actionlint", 5, ("tests/deploy",)),
     "deployment": Part("Temporal on PostgreSQL, the worker's image", 25, _e2e("deployment")),
     "migrate": Part("a cluster of wdrip 0.2.0", 10, _e2e("migrate")),
-    "rollout": Part("clusters of 0.3.0 and 0.4.0 move to this code and back", 15, _e2e("released")),
+    "rollout": Part("clusters of 0.3.0 to 0.5.0 move to this code and back", 35, _e2e("released"), _BOTH),
 }
 
 
@@ -179,9 +200,9 @@ def run_part(part: Part, seconds: float) -> bool:
         ["hack/apt-install.sh", "strace"],
         *([sys.executable, "-m", "starters", "build", "--addon", addon] for addon in part.addons),
     ]
-    # One cluster at a time: on two cores, a second one makes tests miss their deadlines.
+    parallel = ("--numprocesses", "4", "--dist", "loadfile") if part.is_parallel else ()
     return all(map(_run, commands)) and _run_pytest(
-        "-m", "long", "--durations", "10", *part.paths, WDRIP_SEARCH_SECONDS=str(seconds)
+        "-m", "long", "--durations", "10", *parallel, *part.paths, WDRIP_SEARCH_SECONDS=str(seconds)
     )
 
 

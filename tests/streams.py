@@ -1,27 +1,17 @@
 """How `--dist loadfile` distributes tests among processes."""
 
+import os
 from collections import OrderedDict
-from pathlib import PurePath
 
 import pytest
 from xdist.scheduler import LoadFileScheduling
 
-SHARED = (
-    "test_masters.py",
-    "test_healing.py",
-    "test_lost_masters.py",
-    "test_node_pools.py",
-    "test_machine_faults.py",
-)
-"""The files whose tests use the cluster `shared`: two processes would create it twice."""
+from tests.suites import SEED
 
 LONGEST = (
     "tests/e2e/test_newest_basics.py",
-    "shared",
     "tests/e2e/test_create.py",
-    # If it began earlier, it would add a master while the first file adds two. That overloads two cores.
-    "tests/e2e/test_rollout.py",
-    "tests/e2e/test_backups.py",
+    "tests/recording/",
     "tests/workflows/test_many_workers.py",
     "tests/workflows/test_versions.py",
     "tests/workflows/test_random_histories.py",
@@ -37,15 +27,12 @@ _WORKFLOWS = "tests/workflows/"
 
 
 class Streams(LoadFileScheduling):
-    """Runs a file's tests in one process, and also all files that share a cluster.
-
-    pytest-xdist's own `loadgroup` writes the group into a part of the item that pytest 9.2 no longer reads.
-    """
+    """Runs a file's tests in one process, and the longest files first."""
 
     _sorted = False
 
     def _assign_work_unit(self, node: object) -> None:
-        if not self._sorted:
+        if not self._sorted and not os.environ.get(SEED):
             self.workqueue = OrderedDict(sorted(self.workqueue.items(), key=lambda unit: _rank(unit[0])))
             self._sorted = True
         super()._assign_work_unit(node)
@@ -54,8 +41,7 @@ class Streams(LoadFileScheduling):
         if nodeid.startswith(_WORKFLOWS):
             # These files take minutes, and their tests share only the server.
             return nodeid.partition("[")[0]
-        file = super()._split_scope(nodeid)
-        return "shared" if PurePath(file).name in SHARED else file
+        return super()._split_scope(nodeid)
 
 
 def _rank(scope: str) -> int:

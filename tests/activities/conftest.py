@@ -9,6 +9,7 @@ from unittest.mock import patch
 from uuid import uuid4
 
 import pytest
+from temporalio import activity
 from temporalio.testing import ActivityEnvironment
 
 from tests.activities.recovery.recoveries import Recovery, secrets_of
@@ -30,8 +31,10 @@ def cloud(tmp_path: Path) -> MemoryCloud:
 
 
 @pytest.fixture
-def run() -> Run:
-    """Run an activity method with its argument, long before its deadline."""
+def run(monkeypatch: pytest.MonkeyPatch) -> Run:
+    """Run an activity method with its argument, long before its deadline. Pauses pass ten times faster."""
+    wait = activity.wait_for_cancelled_sync
+    monkeypatch.setattr(activity, "wait_for_cancelled_sync", lambda seconds: wait(seconds / 10))
     return _environment(timedelta(minutes=2)).run
 
 

@@ -18,7 +18,7 @@ from wdrip.security.bundle import SecretsBundle
 from wdrip.security.encryption import decrypt_object, load_key
 from wdrip.store.backups import BackupStore
 
-pytestmark = [pytest.mark.machines, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.machines, pytest.mark.long, pytest.mark.timeout(600)]
 
 NAME = "backed-up"
 # Continuous backup would retain base snapshots that the list does not show.

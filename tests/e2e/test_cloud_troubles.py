@@ -263,7 +263,7 @@ def test_a_real_machine_refuses_a_package_with_a_flipped_byte(
     assert_nothing_left(stack, cluster)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_create_and_its_rollback_need_only_the_least_policy(
     stage: InProcessStack, name: str, capsys: Output
 ) -> None:
@@ -278,7 +278,7 @@ def test_a_create_and_its_rollback_need_only_the_least_policy(
     assert [call for call in admin.calls()[earlier:] if call["status"] == 403] == []
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_family_is_resolved_by_the_create_and_an_old_image_is_refused(
     stage: InProcessStack, name: str, capsys: Output
 ) -> None:

@@ -33,7 +33,7 @@ def read_archive(path):
         }
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_archive_has_what_can_be_read_without_secrets_and_names_the_rest(
     stage, name, tmp_path, capsys, monkeypatch
 ):

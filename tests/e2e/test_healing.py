@@ -20,7 +20,7 @@ from wdrip.clients.ecs import EcsClient
 from wdrip.package import NEWEST_VERSION
 from wdrip.planning.facts.remediation import REMEDIATIONS
 
-pytestmark = [pytest.mark.machines, pytest.mark.timeout(1500)]
+pytestmark = [pytest.mark.machines, pytest.mark.long, pytest.mark.timeout(1500)]
 
 _UNTIL_REBOOT = r"""
 mkdir -p /run/systemd/system/kubelet.service.d
@@ -30,7 +30,6 @@ systemctl stop kubelet
 """
 
 
-@pytest.mark.long
 def test_six_things_that_break_at_once_are_healed(with_workers: LiveCluster) -> None:
     """A stopped kubelet, one that only a reboot brings back, a machine switched off, one released, a Node
     deleted, an etcd without its data."""
@@ -106,7 +105,6 @@ def test_an_only_master_that_hangs_is_ready_again_and_no_recovery_is_offered(
     assert_nothing_left(stack, name)
 
 
-@pytest.mark.long
 def test_workers_whose_tags_are_all_gone_for_four_minutes_stay(with_workers: LiveCluster) -> None:
     """No machine is added, and their Nodes and machines are unchanged."""
     since = datetime.now(UTC)

@@ -25,7 +25,7 @@ from tests.world.examples import with_version
 from wdrip import names
 from wdrip.package import NEWEST_VERSION
 
-pytestmark = [pytest.mark.machines, pytest.mark.timeout(1500)]
+pytestmark = [pytest.mark.machines, pytest.mark.long, pytest.mark.timeout(1500)]
 
 OLD, NEW = "lived-in", "the-copy"
 WORD = "only-for-the-cluster"
@@ -129,7 +129,6 @@ def recover_onto(copy: LiveCluster, date: str) -> str:
     return printed.out + printed.err
 
 
-@pytest.mark.long
 def test_it_is_recovered_onto_another_cluster_and_gets_its_workers(
     copy: LiveCluster, rules: list[tuple], date: str
 ) -> None:
@@ -141,7 +140,6 @@ def test_it_is_recovered_onto_another_cluster_and_gets_its_workers(
     await_worker(copy)
 
 
-@pytest.mark.long
 def test_a_webhook_that_blocks_its_own_pod_is_named_with_the_command_that_frees_it(
     lived_in: LiveCluster, copy: LiveCluster
 ) -> None:

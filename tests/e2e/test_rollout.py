@@ -19,7 +19,7 @@ from tests.e2e.stack import Stack
 from tests.e2e.writer import Writer
 from wdrip import names
 
-pytestmark = [pytest.mark.machines, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.machines, pytest.mark.long, pytest.mark.timeout(1800)]
 
 NAME = "changed"
 SAN = "api.example.com"

@@ -13,6 +13,8 @@ from wdrip import names
 from wdrip.models.backup.index import Quality
 from wdrip.models.cluster.record import Phase
 
+pytestmark = pytest.mark.long
+
 
 def copy_record(user: User, name: str, **changes: object) -> None:
     """The simulated worker has an index of its own."""

@@ -127,7 +127,7 @@ def test_contradicting_options_are_refused_before_anything_is_read(
     assert_invalid(error_line(capsys), field)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_an_upgrade_is_planned_rehearsed_and_followed_and_yes_alone_recovers_nothing(
     user: User, cluster: str, capsys: Output, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -163,7 +163,7 @@ def test_an_upgrade_is_planned_rehearsed_and_followed_and_yes_alone_recovers_not
     assert "price" not in capsys.readouterr().out
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_what_a_stage_has_left_to_the_user_is_printed_at_the_end(
     user: User, cluster: str, capsys: Output, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -203,7 +203,7 @@ def test_a_second_change_is_refused_until_the_first_is_stopped(
     assert "stop was requested" in user.world.index[cluster].change.message
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_an_upgrade_prints_only_its_own_finished_steps(cluster: str, capsys: Output) -> None:
     def read_rows() -> set[tuple[str, str, str]]:
         return set(re.findall(r"】\((.*)\) \[(\w+), \S+ (\S+)", capsys.readouterr().out))

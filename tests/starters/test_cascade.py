@@ -16,7 +16,6 @@ from wdrip.models.objects.reports import MAX_SAMPLES
 from wdrip.models.objects.requests import RestoreRequest
 from wdrip.security.bundle import SecretsBundle
 
-slow = pytest.mark.slow
 JSON = ("-o", "json")
 CRD = "crd/carts.example.com"
 SHOP, MARKET = item("Namespace", "shop"), item("Namespace", "market")
@@ -72,6 +71,7 @@ def assert_owned(api, dependent, owner):
     assert reference["uid"] == api.find(owner)["metadata"]["uid"] != owner["metadata"]["uid"]
 
 
+@pytest.mark.long
 def test_the_printed_command_restores_the_objects_of_a_crd_that_was_restored_alone(lab, cluster, api, etcd):
     etcd.put(*EVERYTHING)
     delete_crd(etcd)
@@ -93,7 +93,7 @@ def test_the_printed_command_restores_the_objects_of_a_crd_that_was_restored_alo
     assert_owned(api, PASSWORD, ONE)
 
 
-@slow
+@pytest.mark.long
 def test_without_deltas_the_backups_after_the_first_restore_are_passed_over(lab, cluster, api):
     api.put(*EVERYTHING)
     before = cluster.back_up(revision=100)
@@ -110,7 +110,7 @@ def test_without_deltas_the_backups_after_the_first_restore_are_passed_over(lab,
     assert_owned(api, PASSWORD, ONE)
 
 
-@slow
+@pytest.mark.long
 def test_a_selection_by_label_gets_a_command_that_names_its_backup(lab, cluster, api):
     api.put(*EVERYTHING)
     date = cluster.back_up()
@@ -149,7 +149,7 @@ def test_a_namespace_takes_what_it_owned_elsewhere(cluster, api, etcd):
     assert_owned(api, role, crd)
 
 
-@slow
+@pytest.mark.long
 def test_a_failed_search_outside_the_namespace_stops_only_a_cascade(cluster, api, etcd):
     etcd.put(SHOP, ONE)
     etcd.terminate(SHOP)
@@ -204,7 +204,7 @@ def test_a_dependent_that_outlived_its_crd_is_not_left_to_the_garbage_collector(
     assert api.writes.index("PATCH Secret/password") < api.writes.index("POST Cart/one")
 
 
-@slow
+@pytest.mark.long
 def test_a_dependent_that_an_operator_has_made_again_can_be_overwritten(cluster, api, etcd):
     etcd.put(SHOP, CARTS, ONE, PASSWORD)
     etcd.delete(ONE, PASSWORD)
@@ -217,7 +217,7 @@ def test_a_dependent_that_an_operator_has_made_again_can_be_overwritten(cluster,
     assert api.find(PASSWORD)["data"] == PASSWORD["data"]
 
 
-@slow
+@pytest.mark.long
 def test_an_owner_that_waited_hours_for_a_finalizer_is_taken_from_before_that(cluster, api, etcd):
     etcd.put(SHOP, CARTS, ONE, PASSWORD)
     etcd.terminate(ONE, "foregroundDeletion")
@@ -228,7 +228,7 @@ def test_an_owner_that_waited_hours_for_a_finalizer_is_taken_from_before_that(cl
     assert_owned(api, PASSWORD, ONE)
 
 
-@slow
+@pytest.mark.long
 def test_an_encrypted_owner_is_taken_from_before_the_write_that_began_its_deletion(cluster, api, etcd):
     key = item("Secret", "key", data={"key": "b2xk"})
     settings = item("ConfigMap", "settings", metadata=owned_by(key))
@@ -246,7 +246,7 @@ def test_an_encrypted_owner_is_taken_from_before_the_write_that_began_its_deleti
     assert_owned(api, settings, key)
 
 
-@slow
+@pytest.mark.long
 def test_an_object_that_was_never_deleted_has_no_cascade(cluster, api, etcd):
     etcd.put(*EVERYTHING)
     etcd.back_up()
@@ -256,7 +256,7 @@ def test_an_object_that_was_never_deleted_has_no_cascade(cluster, api, etcd):
     assert not api.writes
 
 
-@slow
+@pytest.mark.long
 def test_the_plan_says_if_the_objects_of_a_crd_cannot_be_read(cluster, api):
     api.put(*EVERYTHING)
     cluster.back_up(unreadable={"carts.example.com": '500 {"message": "conversion webhook for Cart failed"}'})
@@ -267,7 +267,7 @@ def test_the_plan_says_if_the_objects_of_a_crd_cannot_be_read(cluster, api):
     assert note in cluster.restore(CRD, "--dry-run").err
 
 
-@slow
+@pytest.mark.long
 def test_a_large_cascade_is_bounded_in_the_history_and_in_the_table(lab, cluster, api):
     carts = [item("Cart", f"c{number}", ("shop", "market")[number % 2]) for number in range(600)]
     api.put(SHOP, MARKET, CARTS, *carts)

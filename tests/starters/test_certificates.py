@@ -117,7 +117,7 @@ def describe_expiring_ca(record) -> str:
     return describe_expiry({"i-1": report}, now, record)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_an_expiring_ca_is_replaced_and_a_paused_worker_catches_up_as_advised(user, cluster, capsys):
     world = user.world.cluster
     with world.changed:
@@ -140,7 +140,7 @@ def test_an_expiring_ca_is_replaced_and_a_paused_worker_catches_up_as_advised(us
     assert set(world.hosts) == machines
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_second_rotation_is_possible_once_the_first_is_completed_as_advised(user, cluster, capsys):
     put_in_phase(user, cluster, RotationPhase.WAITING)
     assert rotate(cluster, "--yes") == 2
@@ -152,7 +152,7 @@ def test_a_second_rotation_is_possible_once_the_first_is_completed_as_advised(us
     ("phase", "goal"),
     [(RotationPhase.STARTING, RotationPhase.WAITING), (RotationPhase.STOPPING, RotationPhase.STOPPED)],
 )
-@pytest.mark.slow
+@pytest.mark.long
 def test_an_interrupted_rotation_is_continued_as_advised(user, cluster, capsys, phase, goal):
     put_in_phase(user, cluster, phase)
     assert main(["get", "certificates", cluster]) == 0

@@ -38,6 +38,8 @@ from wdrip.planning.change.preflight.scope import Scope
 from wdrip.planning.gates.overload import wait_for_overload
 from wdrip.planning.recovery.versions import choose_in_place, describe_target
 
+pytestmark = pytest.mark.long
+
 __all__ = ["cluster"]
 
 UPGRADE = ("--kubernetes", NEW.versions.kubernetes, "--no-rehearsal", "--yes")
@@ -126,7 +128,6 @@ def test_an_upgrade_is_rehearsed_as_the_usage_error_advises(user: User, cluster:
     assert (user.world.index[cluster].software, set(user.world.machines)) == (OLD, machines)
 
 
-@pytest.mark.slow
 def test_an_upgrade_is_rolled_back_and_says_what_that_loses(user, cluster, capsys, monkeypatch):
     add_worker(user)
     assert main(["upgrade", cluster]) == 2
@@ -155,7 +156,6 @@ def upgrade_record(user: User, name: str, stage: StageKind | None = None):
     return run_until(before, clusters.upgrade(before, NEW.versions.kubernetes, OLD, NEW), stage)
 
 
-@pytest.mark.slow
 def test_worker_nodes_that_were_rolled_back_are_upgraded_again(user, cluster, capsys):
     add_worker(user)
     world, path = user.world, file(user, cluster, {"kubernetes.version": NEW.versions.kubernetes})
@@ -174,7 +174,6 @@ def test_worker_nodes_that_were_rolled_back_are_upgraded_again(user, cluster, ca
     assert capsys.readouterr().out == f"{cluster}: Nothing to change\n"
 
 
-@pytest.mark.slow
 def test_masters_of_two_versions_are_rolled_back_and_then_finalized(user, cluster, capsys):
     world, middle = user.world, upgrade_record(user, cluster, StageKind.ROLL_MASTERS)
     stopped = stop_change(middle, "a new master failed", clusters.NOW, middle.change.previous)
@@ -193,7 +192,6 @@ def test_masters_of_two_versions_are_rolled_back_and_then_finalized(user, cluste
     assert world.cluster.broken_rules == []
 
 
-@pytest.mark.slow
 def test_an_upgrade_whose_api_server_is_down_is_recovered_to_the_old_version(
     user, cluster, capsys, monkeypatch
 ):
@@ -319,7 +317,6 @@ def test_no_build_is_advised_for_a_rollback_if_it_would_have_other_components(cl
     assert "previous versions" in error and "wdrip build" not in error
 
 
-@pytest.mark.slow
 def test_a_cluster_without_a_quorum_is_recovered_before_its_rollback(
     user, cluster, upgraded, capsys, monkeypatch
 ):

@@ -34,6 +34,8 @@ from wdrip.planning.events.messages import describe_event
 from wdrip.planning.pools.spec import find_setup_problems
 from wdrip.security.encryption import encrypt_object, load_key
 
+pytestmark = pytest.mark.long
+
 __all__ = ["cluster"]
 
 _CONFIRMED = ("--yes", "--wait")

@@ -39,6 +39,8 @@ from wdrip.package import NEWEST_VERSION
 from wdrip.package.versions import companions
 from wdrip.store.backups import BackupStore
 
+pytestmark = pytest.mark.long
+
 VERSION = "1.20.2"
 _WITH_FLAG = {"kubernetes.apiServer.extraArgs": {"profiling": "false"}}
 

@@ -66,7 +66,7 @@ def test_invalid_input_is_rejected_before_anything_is_read(arguments, field, cap
     assert_invalid(error_line(capsys), field)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_recovery_of_a_paused_cluster_succeeds_and_warns_of_the_pause(user, cluster, capsys):
     user.world.store = [entry(NEWEST, Quality.SOUND, name=cluster)]
     assert pause.main([cluster]) == 0

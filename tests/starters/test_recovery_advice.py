@@ -25,6 +25,8 @@ from wdrip.models.backup.index import Quality
 from wdrip.models.reconcile.members import Health
 from wdrip.models.recovery.plan import RECOVERED_FROM, RecoverRequest
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture
 def name(name):

@@ -27,7 +27,6 @@ from wdrip.models.cluster.record import Phase
 from wdrip.models.objects.requests import RestoreRequest
 from wdrip.security.bundle import SecretsBundle
 
-slow = pytest.mark.slow
 JSON = ("-o", "json")
 SHOP = ("--namespace", "shop")
 PASSWORD = "correct-horse-battery"
@@ -99,11 +98,9 @@ def test_a_namespace_is_restored_from_the_newest_backup_in_which_it_is_whole(clu
     ("arguments", "field", "problem"),
     [
         (("--namespace", "shopp"), "--namespace", "there is no namespace shopp in backups"),
-        pytest.param(
-            ("deploymnts",), "KIND[/NAME]", "no kind `deploymnts` (did you mean `deployments`?)", marks=slow
-        ),
-        pytest.param((*SHOP, "secret/db", "cm/x"), "KIND[/NAME]", "there is no configmaps/x", marks=slow),
-        pytest.param(("-l", "app=none"), "--selector", "nothing is selected", marks=slow),
+        pytest.param(("deploymnts",), "KIND[/NAME]", "no kind `deploymnts` (did you mean `deployments`?)"),
+        pytest.param((*SHOP, "secret/db", "cm/x"), "KIND[/NAME]", "there is no configmaps/x"),
+        pytest.param(("-l", "app=none"), "--selector", "nothing is selected"),
     ],
 )
 def test_what_no_backup_has_is_bad_input_that_names_the_backups(cluster, api, arguments, field, problem):
@@ -112,7 +109,6 @@ def test_what_no_backup_has_is_bad_input_that_names_the_backups(cluster, api, ar
     assert (api.writes, cluster.closed) == ([], 1)
 
 
-@slow
 def test_the_search_is_bounded(cluster):
     dates = [cluster.back_up() for _ in range(12)]
     error = cluster.restore("--namespace", "other", "--yes", fails=2).error
@@ -138,7 +134,6 @@ def test_what_cannot_work_is_refused_before_a_machine_is_bought(cluster, api):
     assert cluster.opened == []
 
 
-@slow
 @pytest.mark.parametrize(("field", "problem"), [("iaas.instance", "no stock"), ("--backup", "no package")])
 def test_a_sandbox_that_cannot_open_ends_the_search(cluster, field, problem):
     _, newest = cluster.back_up(), cluster.back_up()
@@ -178,7 +173,6 @@ def test_the_namespace_flag_of_kubectl_gets_a_hint(lab):
     assert "use --namespace" in lab.wdrip("restore", "prod", "-n", "shop", "--yes", fails=2).error
 
 
-@slow
 def test_a_dry_run_and_a_no_change_nothing(cluster, api, answer):
     cluster.back_up()
     api.delete(SECRET)
@@ -236,7 +230,6 @@ def test_a_wait_ends_when_the_workloads_are_ready(cluster, api):
     assert "1 of 1 workloads are Ready" in cluster.restore(*SHOP, "--yes", "--wait").out
 
 
-@slow
 def test_a_workload_that_cannot_be_read_does_not_count_as_ready(cluster, api):
     cluster.back_up()
     api.delete(WEB)
@@ -267,7 +260,6 @@ def test_consent_covers_only_what_the_plan_showed(cluster, api, answer):
     assert PARENT | {"spec": {"wrong": 1}} in [found for _, found in before]
 
 
-@slow
 def test_a_repeated_overwrite_does_not_restore_the_backup_that_it_took(cluster, api):
     cluster.back_up()
     api.put(WEB | {"spec": {"replicas": 0}})
@@ -297,7 +289,6 @@ def test_an_outage_and_a_lost_reply_change_no_result(cluster, api):
     assert api.find(CHILD)["metadata"]["ownerReferences"] == owned_by(api.find(PARENT))["ownerReferences"]
 
 
-@slow
 def test_neither_history_nor_bucket_has_content_and_history_does_not_grow(lab):
     histories = []
     for count in (30, 1200):
@@ -331,7 +322,6 @@ def test_neither_history_nor_bucket_has_content_and_history_does_not_grow(lab):
     assert ENCODED.encode() not in many
 
 
-@slow
 def test_a_refused_claim_delays_its_stateful_set_and_the_history_does_not_quote_it(lab, cluster, api):
     claim = item("PersistentVolumeClaim", "data-db-0", spec={})
     database = item("StatefulSet", "db", spec={"volumeClaimTemplates": [{"metadata": {"name": "data"}}]})
@@ -356,7 +346,6 @@ def test_a_refused_claim_delays_its_stateful_set_and_the_history_does_not_quote_
     assert api.writes[1:] == ["POST PersistentVolumeClaim/data-db-0", "POST StatefulSet/db"]
 
 
-@slow
 def test_a_restore_that_a_recovery_interrupts_says_that_it_is_incomplete(lab, cluster, api):
     cluster.back_up()
     api.delete(SECRET, WEB)
@@ -373,7 +362,6 @@ def test_a_restore_that_a_recovery_interrupts_says_that_it_is_incomplete(lab, cl
     assert api.writes == ["POST Secret/db"]
 
 
-@slow
 def test_a_copy_leaves_the_host_names_to_its_original(cluster, api):
     api.put(item("Ingress", "web", spec={}))
     cluster.back_up()
@@ -381,7 +369,6 @@ def test_a_copy_leaves_the_host_names_to_its_original(cluster, api):
     assert (found["Ingress/web"]["action"], found["Deployment/web"]["action"]) == ("skip", "create")
 
 
-@slow
 @pytest.mark.parametrize("refusal", REFUSALS)
 def test_a_cluster_that_cannot_be_changed_is_copied_as_advised(lab, cluster, api, refusal):
     with pytest.raises(InvalidInput, match="copies no data of volumes") as refused:
@@ -394,7 +381,6 @@ def test_a_cluster_that_cannot_be_changed_is_copied_as_advised(lab, cluster, api
     assert api.writes == []
 
 
-@slow
 def test_another_running_cluster_keeps_its_load_balancers_unless_the_user_insists(lab, cluster, api):
     api.put(item("Service", "door", spec={"type": "LoadBalancer"}))
     cluster.back_up()
@@ -412,7 +398,6 @@ def test_another_running_cluster_keeps_its_load_balancers_unless_the_user_insist
     assert f"if {cluster.name} runs again" in target.restore(*arguments).out
 
 
-@slow
 def test_a_kind_without_a_namespace_can_be_named_beside_one(cluster, api):
     role = item("ClusterRole", "reader")
     api.put(role)
@@ -422,7 +407,6 @@ def test_a_kind_without_a_namespace_can_be_named_beside_one(cluster, api):
     assert sorted(api.writes) == ["POST ClusterRole/reader", "POST Secret/db"]
 
 
-@slow
 def test_another_system_needs_only_temporal(lab, cluster, api):
     cluster.back_up()
     api.delete(SECRET)
@@ -441,7 +425,6 @@ def test_another_system_needs_only_temporal(lab, cluster, api):
     assert lab.run(handle.result())["applied"]["counts"]["restored"] == 1
 
 
-@slow
 def test_a_cancelled_restore_leaves_no_content_in_the_bucket(lab, cluster, api):
     cluster.back_up()
     api.delete(SECRET)
@@ -455,7 +438,6 @@ def test_a_cancelled_restore_leaves_no_content_in_the_bucket(lab, cluster, api):
     assert api.writes == []
 
 
-@slow
 def test_a_plan_that_is_not_approved_in_time_is_not_carried_out(lab, cluster, api, monkeypatch):
     cluster.back_up()
     api.delete(SECRET)
@@ -464,7 +446,6 @@ def test_a_plan_that_is_not_approved_in_time_is_not_carried_out(lab, cluster, ap
     assert api.writes == []
 
 
-@slow
 def test_nothing_is_overwritten_if_the_backup_before_it_fails(cluster, api):
     cluster.back_up()
     api.put(WEB | {"spec": {"replicas": 0}})
@@ -516,7 +497,6 @@ def test_an_export_needs_no_api_server_and_leaves_no_file_after_a_failure(cluste
     assert stat.S_IMODE(path.stat().st_mode) == 0o600
 
 
-@slow
 def test_a_deleted_cluster_is_exported_on_another_one(lab, cluster):
     cluster.back_up()
     lab.user.bucket.delete(names.cluster_key(cluster.name))

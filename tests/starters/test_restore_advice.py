@@ -15,6 +15,8 @@ from wdrip.models.backup.index import Quality, Verification, VerificationKind
 from wdrip.security.bundle import SecretsBundle
 from wdrip.store.backups import BackupStore
 
+pytestmark = pytest.mark.long
+
 SHOP = ("--namespace", "shop")
 NAMESPACE = item("Namespace", "shop")
 

@@ -16,7 +16,7 @@ from wdrip.models.cluster.digests import worker_digest
 __all__ = ["cluster"]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_no_recovery_is_offered_while_a_worker_without_a_pool_runs_the_new_version(
     user: User, cluster: str, capsys: Output
 ) -> None:
@@ -37,7 +37,7 @@ def test_no_recovery_is_offered_while_a_worker_without_a_pool_runs_the_new_versi
     assert "offer_recovery" not in world.looks
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_offered_recovery_is_approved_as_advised(
     user: User, cluster: str, capsys: Output, monkeypatch
 ) -> None:

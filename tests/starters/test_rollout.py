@@ -38,7 +38,7 @@ def line(capsys: Output, build: str) -> str:
     return next(line for line in capsys.readouterr().out.splitlines() if line.startswith(build))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_first_worker_of_a_new_namespace_becomes_current(
     operator: User, running: Running, backend: Backend, name: str, capsys: Output
 ) -> None:
@@ -84,7 +84,7 @@ def test_version_is_ramped_promoted_and_rolled_back(
             assert clusters_on(capsys, OLD) == [name]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_running_step_delays_the_move_and_is_shown(
     operator: User, running: Running, name: str, capsys: Output
 ) -> None:
@@ -104,7 +104,7 @@ def test_running_step_delays_the_move_and_is_shown(
             assert operator.world.calls.count("launch_master") == 1
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_clusters_of_a_version_without_a_worker_are_named_everywhere_and_can_be_rescued(
     operator: User,
     running: Running,
@@ -156,7 +156,7 @@ def roll_out(capsys: Output, arguments: str) -> None:
     until(lambda: versions(capsys)[NEW]["state"] == state)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_ramp_is_promoted_or_ended_as_its_line_advises(
     operator: User, running: Running, capsys: Output, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -174,7 +174,7 @@ def test_a_ramp_is_promoted_or_ended_as_its_line_advises(
         until(lambda: "takes new workflows" in line(capsys, NEW))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("rolled_out", "broken", "trouble"),
     [
@@ -232,7 +232,7 @@ class _AnotherCode:
         await asyncio.sleep(3600)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_workflow_that_cannot_be_rescued_stays_on_its_version(
     backend: Backend,
     operator: User,

@@ -18,7 +18,7 @@ from tests.starters.deployments import (
 from wdrip import names
 from wdrip.clients.temporal import worker_deployment
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 __all__ = ["operator", "running"]
 

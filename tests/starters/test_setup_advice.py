@@ -22,6 +22,8 @@ from tests.starters.key.team import Team
 from wdrip import names
 from wdrip.errors import InvalidInput
 
+pytestmark = pytest.mark.long
+
 _SUSPEND = [f"bucket-versioning --method put oss://{{}} {status}" for status in ("enabled", "suspended")]
 
 

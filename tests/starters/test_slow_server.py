@@ -102,7 +102,7 @@ def impatient(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
     ],
     ids=["backup", "verify", "watch", "scale", "delete", "status"],
 )
-@pytest.mark.slow
+@pytest.mark.long
 def test_command_survives_a_lost_reply_to_each_of_its_calls(cluster, server, command, arguments, capsys):
     server.calls.clear()
     server.once_each = True
@@ -168,7 +168,7 @@ def test_request_is_not_repeated_to_a_later_run(user, cluster, server):
     ],
     ids=["start", "backup", "verify", "watch", "request"],
 )
-@pytest.mark.slow
+@pytest.mark.long
 def test_command_that_gives_up_says_how_to_follow_the_operation(
     cluster, server, impatient, command, arguments, last_call, advice, capsys
 ):

@@ -19,7 +19,6 @@ from wdrip.security.bundle import SecretsBundle
 from wdrip.store.delta_maintenance import record_hashes
 from wdrip.store.timeline import TimelineStore
 
-slow = pytest.mark.slow
 JSON = ("-o", "json")
 SHOP = ("--namespace", "shop")
 NAMESPACE, CART = item("Namespace", "shop"), item("Cart", "one")
@@ -91,7 +90,6 @@ def test_only_a_deleted_selection_without_overwrite_uses_the_deltas(cluster, etc
     assert not uses_deltas(*SHOP)
 
 
-@slow
 @pytest.mark.parametrize("clock", ["right", "unknown"])
 def test_the_printed_times_complete_a_restore(cluster, api, etcd, clock):
     etcd.put(NAMESPACE, OLD, CART)
@@ -110,7 +108,6 @@ def test_the_printed_times_complete_a_restore(cluster, api, etcd, clock):
     assert api.writes[2:] == ["POST Cart/one"]
 
 
-@slow
 @pytest.mark.parametrize("clock", ["right", "late", "unknown"])
 def test_the_printed_times_omit_no_change_that_was_received_with_the_deletion(cluster, api, etcd, clock):
     etcd.put(NAMESPACE, OLD)
@@ -131,7 +128,6 @@ def test_the_printed_times_omit_no_change_that_was_received_with_the_deletion(cl
     assert api.find(CART)
 
 
-@slow
 def test_a_snapshot_after_a_gap_is_preferred_to_an_earlier_deletion(cluster, api, etcd):
     etcd.put(NAMESPACE, OLD)
     etcd.delete(OLD)
@@ -143,7 +139,6 @@ def test_a_snapshot_after_a_gap_is_preferred_to_an_earlier_deletion(cluster, api
     assert api.find(NEW)["data"] == NEW["data"]
 
 
-@slow
 @pytest.mark.parametrize("note", ["is damaged", "before the deletion is not used: nothing is selected"])
 def test_a_snapshot_is_used_if_the_deltas_do_not_help(cluster, api, etcd, note):
     etcd.put(NAMESPACE, OLD)
@@ -172,7 +167,6 @@ def test_a_time_between_two_edits_has_only_the_first(lab, cluster, etcd):
     assert lab.run(cluster.start("DiffBackup", at=between[:19]).result())["counts"]["changed"] == 1
 
 
-@slow
 def test_a_time_that_cannot_be_used_is_bad_input(lab, cluster, etcd):
     last = etcd.put(NAMESPACE, OLD)
     assert_invalid(cluster.diff("--at", "2999-01-01", fails=2).error, "--at", "in the future", last[:19])

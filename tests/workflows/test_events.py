@@ -76,7 +76,7 @@ async def test_steps_run_while_hook_and_bucket_hang(stage: Stage, hook: Hook, mo
     assert lines[0]["message"].startswith(f"{stage.name}: scale masters to 3 done: requested by a test")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 async def test_a_message_outlasts_its_worker(temporal_address: str, hook: Hook) -> None:
     stage = Stage(await connect(temporal_address))
     notify(stage, hook, events=["OperationDone"])
@@ -92,7 +92,7 @@ async def test_a_message_outlasts_its_worker(temporal_address: str, hook: Hook) 
     assert [item["reason"] for item in hook.events()] == ["scale"]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 async def test_new_runs_neither_lose_nor_repeat_an_event(short_runs: Stage, hook: Hook) -> None:
     stage = short_runs
     notify(stage, hook)
@@ -134,7 +134,7 @@ async def test_requested_backups_are_history_and_scheduled_ones_are_not(stage: S
     ]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 async def test_the_workflow_outlasts_a_retry_of_the_message_about_its_failed_create(
     stage: Stage, hook: Hook
 ) -> None:

@@ -10,7 +10,7 @@ from temporalio.contrib.pydantic import pydantic_data_converter
 from tests.world.stage import Stage
 from tests.world.workers import serving, worker_process
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 _SHORT_WATCH_TIMEOUT = """
 import datetime, workflows.cluster.wakeup

@@ -96,7 +96,7 @@ async def test_step_that_was_decided_before_the_pause_does_not_begin(stage: Stag
     assert "launch_master" not in stage.world.calls
 
 
-@pytest.mark.slow
+@pytest.mark.long
 async def test_running_join_ends_and_no_other_step_follows(stage: Stage):
     await running(stage)
     stage.world.fail("join_etcd", Fault.HANGS)
@@ -158,7 +158,7 @@ async def test_pause_and_windows_outlast_the_workflow(stage: Stage):
     assert stage.world.index[stage.name].config.maintenance_windows == [window]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 async def test_pause_passes_to_the_next_run(short_runs: Stage):
     stage = short_runs
     await running(stage)

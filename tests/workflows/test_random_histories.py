@@ -18,7 +18,7 @@ from tests.world.fast import connect
 from tests.world.stage import Stage
 from tests.world.world import Fault
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 _FIRST, _COUNT = map(int, os.environ.get("WDRIP_WORKFLOW_SEEDS", "0:8").split(":"))
 POOL = "a"

@@ -489,6 +489,7 @@ async def test_pools_wait_while_a_master_is_healed(stage: Stage) -> None:
 
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize(("others", "minutes"), [(None, 10), (SIZES[1], 240)], ids=["small", "1,000 Nodes"])
+@pytest.mark.long
 async def test_a_drain_of_a_day_adds_only_its_backups_to_the_history(
     stage: Stage, others: Size | None, minutes: int
 ) -> None:

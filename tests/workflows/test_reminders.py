@@ -13,7 +13,7 @@ from wdrip.models.cluster.requests import DeleteRequest
 from workflows.cluster.workflow import Cluster
 
 
-@pytest.mark.slow
+@pytest.mark.long
 async def test_the_call_for_approval_ends_with_the_outage_although_a_users_offer_stays(stage: Stage) -> None:
     with running_hook() as hook:
         notify(stage, hook)

@@ -24,7 +24,7 @@ from wdrip import names
 from wdrip.security.bundle import SecretsBundle
 from wdrip.store.keys.index import key_reminders
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 PAGE = (ROOT / "docs/reference/backup/encryption-key.md").read_text(encoding="utf-8")
 

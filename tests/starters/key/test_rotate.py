@@ -94,7 +94,7 @@ def assert_next_rotation_finishes(team, old, secrets):
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.slow
+@pytest.mark.long
 def test_rotation_interrupted_after_any_write_loses_nothing_and_the_next_finishes_it(team: Team, monkeypatch):
     """One rotation records what a kill after each write would leave; the next starts from each state."""
     old, secrets, states = team.fill().keys.id, team.secrets(), []

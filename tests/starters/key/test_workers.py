@@ -25,7 +25,7 @@ from wdrip.store.keys.encrypted_objects import find_record
 from wdrip.store.keys.index import read_index
 from wdrip.store.owners import write_owner
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(400)]
 
 
 @pytest.fixture(scope="module")

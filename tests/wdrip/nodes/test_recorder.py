@@ -75,7 +75,6 @@ def test_deltas_continue_the_snapshot_until_recording_is_turned_off(recording):
     await_log(master, "recording is off")
 
 
-@pytest.mark.long
 def test_another_master_records_what_a_lost_one_could_not_upload(recording, cloud):
     first, second = recording.add_master(), recording.add_master()
     snapshot = recording.take_snapshot()
@@ -91,7 +90,6 @@ def test_another_master_records_what_a_lost_one_could_not_upload(recording, clou
     recording.assert_complete(snapshot.revision, recording.write("del", "/a"))
 
 
-@pytest.mark.long
 def test_a_full_spool_pauses_recording_and_survives_a_restart(recording, cloud):
     master = recording.add_master(spool_bytes=1_000_000)
     snapshot = recording.take_snapshot()
@@ -107,7 +105,6 @@ def test_a_full_spool_pauses_recording_and_survives_a_restart(recording, cloud):
     recording.assert_complete(snapshot.revision, last)
 
 
-@pytest.mark.long
 def test_no_change_is_lost_when_the_watch_or_etcd_restarts(recording):
     master = recording.add_master()
     snapshot = recording.take_snapshot()
@@ -147,7 +144,6 @@ def test_only_small_writes_are_read_in_batches_and_none_is_lost(recording, size,
     assert sum(event.key == b"/bc" for event in recording.events()) == 5 * rate
 
 
-@pytest.mark.long
 def test_compacted_revisions_are_a_gap(recording):
     master = recording.add_master()
     recording.take_snapshot()

@@ -134,7 +134,7 @@ async def test_failed_rehearsal_stops_the_upgrade_before_anything_is_touched(sta
     assert not {"run_stage", "launch_master"} & set(stage.world.calls)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 async def test_upgrade_replaces_the_masters_and_then_the_worker_nodes(stage: Stage):
     await running(stage, masters=1, workers=2)
     cluster = stage.world.cluster
@@ -155,7 +155,7 @@ async def test_upgrade_replaces_the_masters_and_then_the_worker_nodes(stage: Sta
     assert record.way_back.old.software == OLD and record.way_back.until is not None
 
 
-@pytest.mark.slow
+@pytest.mark.long
 async def test_change_whose_new_master_fails_stops_and_a_corrected_one_follows(stage: Stage, monkeypatch):
     monkeypatch.setattr("wdrip.planning.facts.retries.FIRST_PAUSE", timedelta())
     await running(stage)

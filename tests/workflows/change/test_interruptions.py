@@ -25,7 +25,7 @@ from wdrip.models.cluster.digests import master_digest
 from wdrip.models.cluster.requests import StopRequest
 from workflows.cluster.workflow import Cluster
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 UPGRADE = {"kubernetes": NEW.versions.kubernetes}
 

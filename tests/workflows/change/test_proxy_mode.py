@@ -12,7 +12,7 @@ from wdrip.models.cluster.requests import StopRequest
 from wdrip.planning.change.differences import with_value
 from workflows.cluster.workflow import Cluster
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 
 async def hang_in_first_turn(stage: Stage) -> None:

@@ -60,7 +60,7 @@ async def test_a_failure_is_a_result_and_a_line_of_the_history(stage: Stage) -> 
     assert_nothing_left(stage)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("verdict", [True, False])
 async def test_the_rollback_fails_it_only_with_a_verdict(stage: Stage, verdict: bool) -> None:
     stage.world.fail("rehearse_versions", Fault.HANGS)
@@ -88,7 +88,7 @@ async def test_a_refused_step_gives_no_verdict(stage: Stage, step: str) -> None:
     assert await read_last_rehearsal(stage.client, stage.name, reference(stage)["uid"]) is None
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("step", ["rehearse_versions", RESTORE])
 async def test_a_cancellation_leaves_no_machine(stage: Stage, step: str) -> None:
     stage.world.fail(step, Fault.HANGS)
@@ -100,7 +100,7 @@ async def test_a_cancellation_leaves_no_machine(stage: Stage, step: str) -> None
     assert_nothing_left(stage)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 async def test_it_takes_its_own_backup_after_one_that_is_running(stage: Stage) -> None:
     stage.world.fail("take_backup", Fault.HANGS)
     await stage.client.start_workflow(

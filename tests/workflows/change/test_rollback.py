@@ -26,7 +26,7 @@ from wdrip.models.recovery.plan import RecoveredSettings, RecoverRequest
 UPGRADE = {"kubernetes": NEW.versions.kubernetes, "rehearse": False}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 async def test_masters_are_healed_with_the_new_package_if_the_last_old_one_dies_in_a_rollback(stage: Stage):
     await running(stage, masters=3)
     world, cluster = stage.world, stage.world.cluster
@@ -96,7 +96,7 @@ async def test_recovery_stops_the_upgrade_and_runs_the_stages_that_its_data_lack
     assert "launch_master" not in stage.world.calls
 
 
-@pytest.mark.slow
+@pytest.mark.long
 async def test_offer_is_planned_again_if_a_change_has_moved_on(stage: Stage):
     await running(stage)
     await stage.recover()

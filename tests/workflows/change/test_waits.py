@@ -17,7 +17,7 @@ from wdrip.models.change.change import Change, ChangePhase, ChangeStage, StageKi
 from wdrip.models.cluster.changes import begin_change, stop_change
 from workflows.cluster.changes import STALL_LIMIT
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 REHEARSE = ChangeStage(kind=StageKind.REHEARSE, title="Rehearse", package=NEW)
 

@@ -332,7 +332,7 @@ def test_rollback_from_the_middle_replaces_only_the_new_master() -> None:
     assert (master_ids(world)[:2], steps(world, StepKind.REMOVE_MEMBER)[1:]) == (old, [new])
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("remedy", [StepKind.RESTART_SERVICES, StepKind.DELETE_MACHINE])
 def test_the_only_old_master_is_healed_if_its_kubelet_fails_and_so_does_its_replacement(remedy) -> None:
     world = ChangeWorld(1, 0)
@@ -361,7 +361,7 @@ FAULTS = st.lists(st.one_of(*MACHINES, *USERS, *WORKERS, *SOURCES * 4, *REQUESTS
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("number", SEEDS)
 @pytest.mark.parametrize("first", [CHANGES, EDITS], ids=["cluster", "pool"])
-@pytest.mark.slow
+@pytest.mark.long
 def test_change_harms_nothing_and_ends(first: st.SearchStrategy[Event], number: int) -> None:
     @seed(number)
     @settings(

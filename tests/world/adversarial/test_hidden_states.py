@@ -19,7 +19,7 @@ from tests.world.adversarial.history import (
 from tests.world.adversarial.neighbours.history import Failure, ListFails, SharedStage
 from tests.world.adversarial.sources import Lie, Source
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 
 def announced(stage):

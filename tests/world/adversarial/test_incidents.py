@@ -159,6 +159,7 @@ def test_a_dead_member_is_removed_while_the_bucket_with_the_secrets_is_down() ->
 
 
 @pytest.mark.parametrize("second", [StepKind.REBOOT, StepKind.DELETE_MACHINE])
+@pytest.mark.long
 def test_two_masters_without_a_kubelet_are_kept_until_a_user_deletes_a_node(second: StepKind) -> None:
     stage = Stage(3, 0)
     before = {master.id for master in stage.cluster.masters()}

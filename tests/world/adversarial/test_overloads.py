@@ -239,7 +239,7 @@ def test_a_master_that_is_too_slow_for_a_rollout_is_resized_during_a_pause():
 
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("number", SEEDS)
-@pytest.mark.slow
+@pytest.mark.long
 def test_no_overload_is_fed_and_the_cluster_converges(number):
     @seed(number)
     @settings(

@@ -28,7 +28,7 @@ from tests.world.machines import ZONES
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.healing.workers import heal_workers
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 IMMOVABLE = Workload("web", POOL, 3, millicores=2500, max_unavailable=0)
 

@@ -166,7 +166,7 @@ def play(masters: int, workers: int, paused: int | None, rounds: list[tuple[Even
 
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("number", SEEDS)
-@pytest.mark.slow
+@pytest.mark.long
 def test_rotation_harms_nothing_and_reaches_every_machine(number: int) -> None:
     @seed(number)
     @settings(

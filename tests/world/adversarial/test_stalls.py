@@ -4,8 +4,6 @@ from datetime import timedelta
 
 import pytest
 
-from starters.client.health import build_status
-from starters.status import _exit_code
 from tests.world.adversarial import changes, loop
 from tests.world.adversarial.billing.history import BillingStage, Reclaims, SpotSoldOut
 from tests.world.adversarial.history import (
@@ -23,6 +21,7 @@ from tests.world.adversarial.neighbours.cloud import Ecs, Scripts
 from tests.world.adversarial.neighbours.history import AUTOSCALED, Jobs, ListFails, SharedStage, autoscaled
 from tests.world.adversarial.neighbours.pods import Storage, Workload
 from tests.world.adversarial.neighbours.refusals import Refuser, Write
+from tests.world.adversarial.reports import MINUTE, exit_code, notifications, run
 from tests.world.adversarial.rules import RuleBroken
 from tests.world.adversarial.sources import Lie, Source
 from tests.world.adversarial.workloads.history import (
@@ -37,24 +36,6 @@ from tests.world.machines import ZONES
 from wdrip.models.config.maintenance import MaintenanceWindow
 from wdrip.models.reconcile.decision import Act, Settled, StepKind, Wait
 from wdrip.models.reconcile.system_events import SystemEvent
-from wdrip.planning.events.messages import compose, describe_event
-
-MINUTE = timedelta(minutes=1)
-
-
-def run(stage: Stage, minutes: int) -> None:
-    end = stage.cluster.now() + minutes * MINUTE
-    while stage.cluster.now() < end:
-        stage.loop.turn(patience=60)
-
-
-def exit_code(stage: Stage) -> int:
-    return _exit_code([build_status(stage.loop.read_facts(), None, "test", stage.cluster.now())])
-
-
-def notifications(stage: Stage) -> list[str]:
-    events = (event for event in stage.loop.stalls.events if event.reason == "Stalled")
-    return [compose([describe_event("k8s", event, "en", "")], "en").text for event in events]
 
 
 def sell_out(stage: Stage, size: int = 3) -> Stage:
@@ -196,7 +177,7 @@ def test_a_drain_that_is_blocked_for_hours_stalls_while_its_step_runs() -> None:
         assert "PodDisruptionBudget" in text
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_rollout_of_an_hour_has_not_stalled() -> None:
     with WorkloadStage(1, 6, workloads=(Workload("web", POOL, 6, 2500, startup_seconds=400),)) as stage:
         began = stage.cluster.now()
@@ -218,7 +199,7 @@ def test_an_autoscaled_pool_that_gives_up_its_size_has_stalled_while_pods_are_pe
         assert f"nodepool/{AUTOSCALED} has stalled" in text
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("resource", ["nodes", "nodepools"])
 def test_a_list_that_hides_a_short_pool_is_announced_as_the_cause_of_a_stall(resource) -> None:
     with SharedStage(1, 1) as stage:
@@ -231,7 +212,7 @@ def test_a_list_that_hides_a_short_pool_is_announced_as_the_cause_of_a_stall(res
         assert (exit_code(stage), len(stage.sound(POOL))) == (0, 1)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_an_autoscaled_pool_has_stalled_while_pods_cannot_be_listed() -> None:
     with SharedStage(1, 0, manifest=autoscaled(0, 0)) as stage:
         stage.happen([ListFails(0, "pods"), Jobs(0, 1)])
@@ -261,7 +242,7 @@ def plan_maintenance(monkeypatch, stage: WorkloadStage, hosts: list) -> set[str]
     return ids
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(("masters", "workers"), [(1, 7), (3, 0)])
 def test_replacements_for_maintenance_that_follow_each_other_are_no_stall(
     monkeypatch, masters, workers
@@ -286,7 +267,7 @@ def test_a_replacement_for_maintenance_whose_drain_is_blocked_stalls(monkeypatch
         assert "PodDisruptionBudget" in notifications(stage)[0]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_overlapping_reclaims_are_no_stall_until_a_replacement_fails(monkeypatch) -> None:
     slow_down_joins(monkeypatch, 100)
     with BillingStage(1, 8, spot={}) as stage:
@@ -305,7 +286,7 @@ def strand_a_pod(stage: BillingStage) -> None:
 DATABASE = Workload("db", POOL, 1, storage=Storage.ZONAL)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_reclaims_in_other_zones_do_not_hide_a_pod_that_lacks_its_zone() -> None:
     with BillingStage(1, 1, workloads=(DATABASE,), spot={}) as stage:
         strand_a_pod(stage)
@@ -313,7 +294,7 @@ def test_reclaims_in_other_zones_do_not_hide_a_pod_that_lacks_its_zone() -> None
         assert "pod default/db-0 needs a machine" in notifications(stage)[0]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_failing_list_of_volumes_does_not_hide_a_pod_that_lacks_its_zone() -> None:
     with BillingStage(1, 1, workloads=(DATABASE,), spot={}) as stage:
         strand_a_pod(stage)
@@ -324,7 +305,7 @@ def test_a_failing_list_of_volumes_does_not_hide_a_pod_that_lacks_its_zone() -> 
         assert "a pod may still need a machine" in text
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("resource", ["persistentvolumes", "pods"])
 def test_a_list_that_failed_first_does_not_hide_a_pod_that_lacks_its_zone(resource) -> None:
     with BillingStage(1, 1, workloads=(DATABASE,), spot={}) as stage:
@@ -341,7 +322,7 @@ def test_a_list_that_failed_first_does_not_hide_a_pod_that_lacks_its_zone(resour
         assert (len(stage.cluster.serving("db")), exit_code(stage)) == (1, 0)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_failing_list_of_volumes_is_no_stall_while_no_pod_waits() -> None:
     with BillingStage(1, 1, workloads=(DATABASE,), spot={}) as stage:
         stage.happen([ListFails(0, "persistentvolumes"), Reclaims(10)])
@@ -349,7 +330,7 @@ def test_a_failing_list_of_volumes_is_no_stall_while_no_pod_waits() -> None:
         assert (len(stage.cluster.serving("db")), notifications(stage)) == (1, [])
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_machine_in_the_zone_of_a_disk_is_progress() -> None:
     with BillingStage(1, 1, workloads=(DATABASE,), spot={}) as stage:
         strand_a_pod(stage)
@@ -372,7 +353,7 @@ def test_a_pool_that_is_complete_during_a_step_has_made_progress() -> None:
     assert stage.loop.read_facts().memory.shortfalls[f"nodepool/{POOL}"].since > BEGIN + 20 * MINUTE
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_pool_that_recovered_during_another_pools_drain_gets_30_minutes_for_its_next_fault() -> None:
     with WorkloadStage(1, 2, workloads=(Workload("web", POOL, 2, max_unavailable=0),)) as stage:
         stage.cluster.apply_manifest("b", {"infra": {"desiredCapacity": 1}})
@@ -397,7 +378,7 @@ def test_a_paused_node_is_no_stall_and_does_not_hide_that_its_pool_is_sold_out(s
     assert ["sold out" in text for text in notifications(stage)] == [True] * stalls
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_each_stall_of_a_pool_begins_and_ends_with_a_notification_while_a_paused_master_is_broken() -> None:
     stage = Stage(3, 0)
     host = stage.cluster.masters()[1]
@@ -421,7 +402,7 @@ def test_a_pool_that_was_edited_while_the_api_server_refused_wdrip_is_no_stall_a
     [(changes.Applies(0), NoStock(0, 2500)), (Released(0, 1), Fails(0, Source.IDS, Lie.SILENT, 1, 2500))],
     ids=["suspended by a change and sold out", "a loss cannot be confirmed"],
 )
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_stall_of_a_rollout_ends_with_the_first_progress_that_wdrip_can_see(obstacles) -> None:
     stage = changes.ChangeWorld(1, 2)
     stage.play((*obstacles, changes.EditsPool(0, surge=0)))
@@ -429,7 +410,7 @@ def test_the_stall_of_a_rollout_ends_with_the_first_progress_that_wdrip_can_see(
     assert [(event.reason, event.resolved) for event in events] == [("Stalled", False), ("Stalled", True)]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_loss_of_a_machine_does_not_end_the_stall_of_a_refused_pool() -> None:
     with WorkloadStage(1, 2) as stage:
         stage.happen([EditsPool(0), MisEdits(600, Mistake.DECIMALS), DeletesNode(2100, 1)])

@@ -248,7 +248,7 @@ FAULTS = st.sampled_from([*ORDER, "stopped", "released", "node deleted", "data",
     faults=st.lists(st.tuples(st.integers(0, 30), FAULTS), max_size=3),
 )
 @settings(max_examples=60, deadline=None)
-@pytest.mark.slow
+@pytest.mark.long
 def test_cluster_converges_after_random_faults(
     masters: int, target: int, faults: list[tuple[int, StepKind | str]]
 ) -> None:

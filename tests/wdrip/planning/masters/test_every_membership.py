@@ -131,7 +131,7 @@ def play(cluster: PlannedCluster, target: int) -> bool:
 
 
 @pytest.mark.parametrize("size", range(1, 8))
-@pytest.mark.slow
+@pytest.mark.long
 def test_no_step_breaks_the_quorum(size: int) -> None:
     seen: set[StepKind] = set()
     for states, prepared in product(memberships(size), (False, True)):

@@ -396,7 +396,7 @@ def test_master_is_not_the_only_one_while_other_machines_are_uncertain() -> None
 )
 @example(masters=3, outages=[(True, True, 90), (True, False, 90), (False, True, 90), (True, True, 90)])
 @settings(max_examples=25, deadline=None)
-@pytest.mark.slow
+@pytest.mark.long
 def test_healthy_but_unresponsive_masters_are_never_rebooted_or_lost(
     masters: int, outages: list[tuple[bool, bool, int]]
 ) -> None:

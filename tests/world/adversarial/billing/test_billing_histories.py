@@ -158,7 +158,7 @@ def draw_event(random: Random, masters: int, *, spot: bool) -> Event:
 
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("number", SEEDS)
-@pytest.mark.slow
+@pytest.mark.long
 def test_reclaims_and_conversions_waste_no_machine_and_trip_no_circuit_breaker(number: int) -> None:
     random = Random(number)
     for _ in range(HISTORIES):

@@ -15,7 +15,7 @@ from tests.world.adversarial.workloads.history import EditsPool, SoldOut
 from tests.world.machines import ZONES
 from wdrip.models.observation.workload import SCALE_DOWN_DISABLED, ZONE
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 FILES = Workload("files", POOL, 1, storage=Storage.HOST_PATH)
 PROTECTIONS = {

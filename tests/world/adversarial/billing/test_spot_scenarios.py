@@ -16,7 +16,7 @@ from tests.world.machines import ZONES
 from wdrip.models.observation.workload import SCALE_DOWN_DISABLED, ZONE
 from wdrip.models.reconcile.step_kind import StepKind
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 STRATEGY = "node.alibabacloud.com/spot-strategy"
 FIVE_MINUTES = timedelta(minutes=5)

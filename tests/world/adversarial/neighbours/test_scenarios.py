@@ -232,6 +232,7 @@ def test_damaged_join_objects_are_written_again_before_a_machine_is_given_up(sta
     ],
     ids=lambda value: getattr(value, "name", type(value).__name__),
 )
+@pytest.mark.long
 def test_a_refused_join_names_the_refuser_and_buys_no_further_machine(start, growth, write, refuser) -> None:
     stage = start(1, 1)
     stage.happen([Refuses(0, write, refuser), growth])
@@ -265,6 +266,7 @@ def test_a_refused_drain_names_the_refuser_and_delays_no_healing(start, write, r
 @pytest.mark.parametrize(
     "write", [Write.POOL_STATUS, Write.MASTERS_STATUS, Write.UPDATE_POOL, Write.CREATE_EVENT], ids=repr
 )
+@pytest.mark.long
 def test_a_refused_write_of_wdrips_own_objects_is_named_and_delays_no_growth(start, write, refuser) -> None:
     stage = start(1, 1, manifest=autoscaled(1, 1))
     stage.happen([Refuses(0, write, refuser), Jobs(0, 2), Workers(0, 3), Masters(0, 3)])

@@ -83,7 +83,7 @@ def broken_rule(masters: int, workers: int, events: list[Event]) -> str:
 
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("number", SEEDS)
-@pytest.mark.slow
+@pytest.mark.long
 def test_possible_work_is_done_and_only_helpful_machines_are_bought(number: int) -> None:
     random = Random(number)
     for masters, workers, events in [history(random) for _ in range(HISTORIES)]:

@@ -119,7 +119,7 @@ def draw_history(random: Random) -> History:
 
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("number", SEEDS)
-@pytest.mark.slow
+@pytest.mark.long
 def test_data_and_replicas_survive_and_possible_work_is_done(number: int) -> None:
     random = Random(number)
     for history in [draw_history(random) for _ in range(HISTORIES)]:

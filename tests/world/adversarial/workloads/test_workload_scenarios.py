@@ -216,7 +216,7 @@ def test_an_edit_of_the_drain_policy_restarts_a_stopped_rollout_once(start) -> N
         assert len(stage.cluster.serving("large")) == 2
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("broken", [2, 3])
 @pytest.mark.parametrize("remedy", [StepKind.REPLACE_SYSTEM_DISK, StepKind.DELETE_MACHINE])
 def test_masters_whose_kubelets_fail_together_are_replaced_by_following_the_advice(
@@ -247,7 +247,7 @@ def test_the_last_of_several_broken_machines_excuses_no_pod(start) -> None:
         stage.require_pods(MINUTE)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_held_surge_machine_does_not_hide_that_the_rollout_has_stopped(start) -> None:
     web = Workload("web", POOL, 2, startup_seconds=200, needs=Need.CACHED_IMAGE)
     stage = start(4, web, Workload("db", POOL, 3, storage=Storage.LOCAL_CSI, startup_seconds=200))
@@ -267,6 +267,7 @@ def test_a_blocked_scale_down_does_not_take_the_last_machine_in_a_disks_zone_ins
 
 
 @pytest.mark.parametrize(("size", "launches"), [(2, 1), (1, 0)])
+@pytest.mark.long
 def test_a_blocked_scale_down_replaces_the_lost_machine_in_a_disks_zone_if_it_can_stay(start, size, launches):
     web = Workload("web", POOL, 3, max_unavailable=0)
     stage = start(4, web, Workload("db", POOL, 3, storage=Storage.ZONAL, max_unavailable=0))

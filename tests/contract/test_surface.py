@@ -9,6 +9,8 @@ from contextlib import redirect_stdout
 import pytest
 
 from starters.cli import main
+from tests.contract.additions import BLOCKED, HARMLESS, list_additions
+from tests.contract.current import FEATURE_NAMES
 from tests.contract.outputs import PRINTING, describe_outputs, serving
 from tests.contract.releases import RELEASED, REPOSITORY, read_lines, recorded_surface, releases_with
 from tests.contract.surface import Surface
@@ -36,6 +38,24 @@ def run(arguments):
 
 def test_everything_that_a_release_offered_is_still_there(described):
     assert_all_hold(RECORDED - OUTPUTS, described)
+
+
+def test_every_new_key_prevents_a_rollback_or_is_known_to_be_harmless(described):
+    decided = {addition for group in (*BLOCKED.values(), *HARMLESS.values()) for addition in group}
+
+    assert list_additions(described, RECORDED) - decided == set(), "see tests/contract/additions.py"
+    assert BLOCKED.keys() <= FEATURE_NAMES
+
+
+def test_new_keys_values_and_patterns_count_as_additions():
+    size = "crd nodepools.alibabacloud.com v1 .spec.size"
+    old = {"config config.yaml: a.b:File", 'wire a.b:File.mode: "old"', f'{size} pattern "G"'}
+    new = {
+        *('wire a.b:File.mode: "new"', "wire a.b:File.parts[]: a.b:Part", "wire a.b:Part.name: str"),
+        *(f'{size} pattern "Gi?"', "stored note.text: str", "wire a.b:NeverStored.name: str"),
+    }
+
+    assert list_additions(old | new, old) == {"File.mode=new", "File.parts", "nodepools.spec.size", "note"}
 
 
 async def test_commands_print_every_key_and_column_that_a_release_printed(tmp_path, monkeypatch):

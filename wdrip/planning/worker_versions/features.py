@@ -2,15 +2,17 @@
 
 A worker advertises `SUPPORTED` on its version in Temporal; 0.3 and earlier advertise nothing. Add an entry to
 `FEATURES` for anything that users can turn on and that the previous version would mishandle.
+A contract test fails for each new key until tests/contract/additions.py records that decision.
 """
 
 from collections.abc import Callable, Collection, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.cluster.record import ClusterRecord, Phase
 from wdrip.models.config.disk import is_stored_spelling
 from wdrip.models.keys import KeyIndex, KeyState
+from wdrip.planning.backup.versions import template_of
 
 
 @dataclass(frozen=True)
@@ -219,6 +221,18 @@ FEATURES: Mapping[str, Feature] = {
 SUPPORTED = frozenset(FEATURES)
 
 
+def _uses(cluster: StoredCluster, feature: Feature) -> bool | None:
+    """True if the cluster uses the feature now, or will if its change continues or is rolled back."""
+    record, change, upgrade = cluster.record, cluster.record.change, cluster.record.way_back
+    templates = [change.previous] if change else []
+    if change and change.is_active:
+        templates += [stage.template for stage in change.remaining]
+    if upgrade:
+        templates += [template_of(record, upgrade, release) for release in (upgrade.old, upgrade.new)]
+    later = (replace(cluster, record=record.with_template(template)) for template in templates if template)
+    return any(map(feature.is_used, later)) or feature.is_used(cluster)
+
+
 def find_blocker(
     cluster: StoredCluster | str, *, present: Collection[str], target: Collection[str], force: bool = False
 ) -> str:
@@ -230,7 +244,7 @@ def find_blocker(
     used, unknown = [], []
     for name in sorted({*SUPPORTED, *present} - set(target)):
         feature = FEATURES.get(name)
-        is_used = None if feature is None or isinstance(cluster, str) else feature.is_used(cluster)
+        is_used = None if feature is None or isinstance(cluster, str) else _uses(cluster, feature)
         description = feature.description if feature else f"{name} (unknown to this command)"
         if is_used:
             used.append(description)

@@ -4,11 +4,16 @@ from dataclasses import replace
 
 import pytest
 
+from tests.activities.change.actions.changes import package
 from tests.wdrip.planning.worker_versions.clusters import FIXED, NOW, cluster
+from wdrip.models.change.change import Change, ChangePhase, ChangeStage, StageKind
+from wdrip.models.change.template import Template
+from wdrip.models.change.way_back import Release, WayBack
 from wdrip.models.cluster.record import Phase
 from wdrip.models.cluster.settings import Settings
 from wdrip.models.keys import KeyIndex
 from wdrip.models.reconcile.pause import Pause
+from wdrip.planning.change.differences import with_value
 from wdrip.planning.worker_versions.features import SUPPORTED, find_blocker
 
 
@@ -50,6 +55,38 @@ def test_unknown_use_is_a_blocker_where_the_cluster_would_lose_a_feature(stored)
     assert find_blocker(stored, present=SUPPORTED, target=()).startswith("may use")
     assert find_blocker(stored, present=SUPPORTED, target=(), force=True) == ""
     assert find_blocker(stored, present=(), target=()) == ""
+
+
+@pytest.mark.parametrize(
+    ("case", "blocks"),
+    [
+        ("a later stage sets it", True),
+        ("a stop brings it back", True),
+        ("an upgrade's rollback brings it back", True),
+        ("the change stopped before that stage", False),
+        ("it was removed after the upgrade", False),
+    ],
+)
+def test_setting_is_a_blocker_while_a_change_or_its_rollback_can_apply_it(case, blocks):
+    plain, software = cluster(), package("1.37.3", "1.14.6", "a")
+    config = with_value(plain.record.config, "kubernetes.reserveResources", True)
+    reserving, other = (Release(software=software, config=one) for one in (config, plain.record.config))
+    first = ChangeStage(kind=StageKind.BACK_UP, title="")
+    later = ChangeStage(kind=StageKind.WRITE_CONFIG, title="", template=Template(config=config))
+
+    def change(*stages, **fields):
+        return {"change": Change(id="1", summary="", started=NOW, stages=list(stages), **fields)}
+
+    fields = {
+        "a later stage sets it": change(first, later),
+        "a stop brings it back": change(first, previous=later.template),
+        "an upgrade's rollback brings it back": {"way_back": WayBack(old=reserving, new=other)},
+        "the change stopped before that stage": change(first, later, phase=ChangePhase.STOPPED),
+        "it was removed after the upgrade": {"way_back": WayBack(old=reserving, new=reserving)},
+    }[case]
+    stored = replace(plain, record=plain.record.model_copy(update=fields))
+
+    assert bool(find_blocker(stored, present=SUPPORTED, target=SUPPORTED - {"reserve-resources"})) == blocks
 
 
 def test_feature_of_a_newer_version_than_the_command_counts_as_unknown():

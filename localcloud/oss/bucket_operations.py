@@ -5,7 +5,7 @@ import binascii
 import uuid
 from collections.abc import Callable
 from datetime import timedelta
-from typing import get_args
+from typing import cast, get_args
 from urllib.parse import quote
 
 from aiohttp import web
@@ -145,7 +145,7 @@ async def put_bucket_versioning(call: Call) -> web.Response:
     status = root.findtext("Status")
     if status not in get_args(Versioning):
         raise malformed_xml()
-    call.storage.put_bucket(call.bucket.model_copy(update={"versioning": status}))
+    call.storage.put_bucket(call.bucket.model_copy(update={"versioning": cast("Versioning", status)}))
     return web.Response()
 
 

@@ -274,7 +274,7 @@ class ClusterState(BaseModel):
             # Drop the fewest items whose bytes, each with its comma, cover the excess.
             totals = list(accumulate(len(item.model_dump_json().encode()) + 1 for item in items))
             dropped = next((count for count, size in enumerate(totals, 1) if size >= excess), len(items))
-            reconcile = state.reconcile.model_copy(update={name: items[dropped:]})
+            reconcile = state.reconcile.model_copy(update={name: items[dropped:]})  # type: ignore[computed-keys]
             state = state.model_copy(update={"reconcile": reconcile})
             excess = state._count_bytes() - MAX_STATE_BYTES
         return state

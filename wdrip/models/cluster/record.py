@@ -205,7 +205,7 @@ class ClusterRecord(Stored):
         update: dict[str, object] = {"asked": self._requested_versions(template)}
         if config := template.config:
             settings = {name: getattr(self.config, name) for name in SETTING_FIELDS}
-            update["config"] = config.model_copy(update=settings)
+            update["config"] = config.model_copy(update=settings)  # type: ignore[computed-keys]
         if software := template.software:
             update |= {
                 "software": software,
@@ -229,10 +229,10 @@ class ClusterRecord(Stored):
         asked = self.asked
         if template.software and self.actual:
             changed = _changed_versions(self.actual, Versions.of_package(template.software))
-            asked = asked.model_copy(update=changed)
+            asked = asked.model_copy(update=changed)  # type: ignore[computed-keys]
         if template.config:
             changed = _changed_versions(Versions.of_config(self.config), Versions.of_config(template.config))
-            asked = asked.model_copy(update=changed)
+            asked = asked.model_copy(update=changed)  # type: ignore[computed-keys]
         return asked
 
     @property

@@ -33,7 +33,7 @@ class Settings(BaseModel):
             continuous = config.backup.continuous if policy.continuous is None else policy.continuous
             # Omit `continuous` when it is off, because wdrip 0.4.0 does not know this key.
             changes["backup"] = policy.model_copy(update={"continuous": continuous or None})
-        return config.model_copy(update=changes)
+        return config.model_copy(update=changes)  # type: ignore[computed-keys]
 
     @property
     def description(self) -> str:

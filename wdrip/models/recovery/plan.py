@@ -184,7 +184,7 @@ class RecoveryPlan(_Model):
         The point is stored inside `backup`, where earlier versions of wdrip accept an unknown field. They
         must still be able to read the recovery offer after a lost quorum.
         """
-        backup = self.backup.model_copy(update={"point": point.model_dump(mode="json")})
+        backup = self.backup.model_copy(update={"point": point.model_dump(mode="json")})  # type: ignore[model-update]
         return self.model_copy(update={"backup": backup})
 
     def describe_replay(self) -> str:

@@ -152,7 +152,8 @@ def with_value(model: _Model, path: str, value: object) -> _Model:
     """Return a copy with another value at a path such as `iaas.workerCount`. It is not validated."""
     key, _, rest = path.partition(".")
     name = _attribute(model, key)
-    return model.model_copy(update={name: with_value(getattr(model, name), rest, value) if rest else value})
+    update = {name: with_value(getattr(model, name), rest, value) if rest else value}
+    return model.model_copy(update=update)  # type: ignore[computed-keys]
 
 
 def _attribute(model: BaseModel, key: str) -> str:

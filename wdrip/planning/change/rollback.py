@@ -204,8 +204,7 @@ def _restore_masters(
 def _roll_back_pools(record: ClusterRecord, rollback: WayBack) -> ChangeStage:
     """Return the stage that rolls back the worker nodes. If they run an even older package, they keep it."""
     old = rollback.old
-    workers_lag_behind = record.worker_software not in (None, rollback.new.software)
-    if workers_lag_behind:
+    if record.worker_software is not None and record.worker_software != rollback.new.software:
         old = old.model_copy(update={"software": record.worker_software})
     title = f"Replace the worker nodes with ones that run {_describe(rollback, old)}"
     return ChangeStage(

@@ -78,7 +78,7 @@ def merge_settings(
         field: _merge_arguments(getattr(backup, field), getattr(current, field), patterns)
         for field, patterns in from_backup.items()
     }
-    kubernetes = current.model_copy(
+    kubernetes = current.model_copy(  # type: ignore[computed-keys]
         update={
             **components,
             "oidc": backup.oidc if has_oidc else current.oidc,

@@ -1,8 +1,11 @@
 """The values of `ApplicationError.type` by which workflows and starters recognize failures."""
 
+from typing import TypedDict
+
 INVALID_INPUT = "InvalidInput"
 """Bad input; the details are field, problem and remedy."""
 PERMANENT = "PermanentError"
+"""A retry cannot help. If an activity has failed, the only detail is a `PermanentDetail`."""
 TEMPORARY = "TemporaryError"
 RECORD_GONE = "RecordGone"
 """The index entry of a managed cluster no longer exists."""
@@ -25,3 +28,8 @@ QUORUM_BACK = "QuorumBack"
 """A recovery was rolled back because etcd regained its quorum before anything was changed."""
 SANDBOX_CLOSED = "SandboxClosed"
 """A sandbox closed before it answered a request. Sending the request again opens a new sandbox."""
+
+
+class PermanentDetail(TypedDict):
+    refused: bool
+    """True if admission or RBAC rejected a request. The cluster's users can change these rules."""

@@ -30,6 +30,7 @@ from wdrip.errors import (
     TemporaryError,
     WdripError,
 )
+from wdrip.models.base.refusal import find_refusal
 from wdrip.models.base.text import truncate
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord
 
@@ -147,7 +148,8 @@ def translate(error: WdripError) -> ApplicationError:
         )
     if isinstance(error, PermanentError):
         failure_type = _FAILURE_TYPES.get(type(error), failures.PERMANENT)
-        return ApplicationError(message, type=failure_type, non_retryable=True, category=_BENIGN)
+        detail = failures.PermanentDetail(refused=find_refusal(str(error)) is not None)
+        return ApplicationError(message, detail, type=failure_type, non_retryable=True, category=_BENIGN)
     retry_after = error.retry_after if isinstance(error, TemporaryError) else None
     delay = None if retry_after is None else timedelta(seconds=retry_after)
     return ApplicationError(message, type=failures.TEMPORARY, next_retry_delay=delay, category=_BENIGN)

@@ -23,11 +23,11 @@ with workflow.unsafe.imports_passed_through():
     from activities.recovery.old_machines import OldMachines, RecoveryPreflight
     from activities.recovery.workers import RecoveryWorkers
     from activities.tasks import AddonsTask, BackupTask, RecoverTask
-    from wdrip.failures import PERMANENT
+    from wdrip.failures import PERMANENT, PermanentDetail
     from wdrip.models.base.refusal import find_refusal
     from wdrip.models.recovery.plan import RecoveryPlan, Stage
     from wdrip.models.recovery.stages import TRAITS
-from workflows.common.failures import describe_failure, failure_type
+from workflows.common.failures import unwrap
 from workflows.common.progress import StepInfo
 
 _ROLLED_BACK = "the recovery ends, its new resources are removed, and the old machines are unchanged"
@@ -308,7 +308,14 @@ RETIRE_OLD_MACHINES = StepInfo(
 
 def may_succeed_later(error: FailureError) -> bool:
     """True if a retry may help: admission rejected the stage, or the cluster did not respond in time."""
-    return failure_type(error) != PERMANENT or find_refusal(describe_failure(error)) is not None
+    cause = unwrap(error)
+    if cause.type != PERMANENT:
+        return True
+    if not cause.details:
+        # Only for the failures that wdrip 0.5.0 recorded, which have nothing but a message.
+        return find_refusal(cause.message) is not None
+    detail: PermanentDetail = cause.details[0]
+    return detail["refused"]
 
 
 def describe_stage(stage: Stage) -> StepInfo:

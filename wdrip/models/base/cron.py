@@ -39,6 +39,10 @@ _MAX_INTERVAL = timedelta(days=366 * 8)
 """29 February comes every fourth year, but not in 1900 or 2100."""
 
 
+class NoMatchingDate(ValueError):
+    """A schedule is well formed, but no date matches it, such as 30 February."""
+
+
 class Cron:
     """Recurring times: minute, hour, day of month, month, day of week (0 = Sunday).
 
@@ -61,7 +65,7 @@ class Cron:
                 raise ValueError(f"has the {name} outside {limits}: {text}")
         self._fields = tuple(_RANGE_OF_ONE.sub(r"\1", field) for field in fields)
         if not _is_valid(" ".join(self._fields)):
-            raise ValueError("matches no date")
+            raise NoMatchingDate("matches no date")
 
     @property
     def schedules(self) -> tuple[str, ...]:
@@ -85,7 +89,7 @@ class Cron:
             # compares times of one zone by their wall clock, so only the timestamps show that.
             if occurrence.timestamp() > moment.timestamp():
                 return occurrence
-        raise ValueError("matches no date")
+        raise NoMatchingDate("matches no date")
 
 
 def normalize_cron(expression: str) -> str:

@@ -10,7 +10,7 @@ from zoneinfo import TZPATH, ZoneInfo
 
 from pydantic import Field, field_validator, model_validator
 
-from wdrip.models.base.cron import Cron, normalize_cron
+from wdrip.models.base.cron import Cron, NoMatchingDate, normalize_cron
 from wdrip.models.base.files.shapes import Suspicious
 from wdrip.models.base.parsing import StoredDocument, field_error
 from wdrip.models.base.times import format_duration, parse_duration
@@ -119,8 +119,10 @@ def _check_schedule(schedule: str) -> str:
         # Check that it matches in each of these non-leap years, searching from New Year's Eve before it.
         eves = [datetime(year - 1, 12, 31, 23, 59, 59, tzinfo=UTC) for year in _COMMON_YEARS]
         yearly = all(cron.first_after(eve).year == eve.year + 1 for eve in eves)
+    except NoMatchingDate as error:
+        return f"{error}, so the window never opens"
     except ValueError as error:
-        return f"{error}, so the window never opens" if "no date" in str(error) else str(error)
+        return str(error)
     return "" if yearly else "matches no date in some years, so the window never opens in those years"
 
 

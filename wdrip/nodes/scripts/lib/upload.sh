@@ -3,8 +3,8 @@
 # discarded, because an error repeats what was signed. Each uploaded part's MD5 is stored, so that the part is not
 # uploaded again, and printed, so that the bucket assembles exactly these parts.
 
-# record NUMBER: prints the path of the file with an uploaded part's MD5.
-record() {
+# md5_file NUMBER: prints the path of the file with an uploaded part's MD5.
+md5_file() {
     echo "$SNAPSHOTS/$WDRIP_DATE/sent.$WDRIP_UPLOAD.$1"
 }
 
@@ -54,7 +54,7 @@ put() {
     etag=$(tr -d '\r"' <"$config.answer" | sed -n 's/^etag: *//Ip' | tail -1)
     [[ ${etag,,} == "$(<"$config.md5")" ]] ||
         fail "$UPLOAD_FAILED" "upload failed: what arrived has MD5 ${etag,,}, not $(<"$config.md5")"
-    mv "$config.md5" "$(record "$1")"
+    mv "$config.md5" "$(md5_file "$1")"
 }
 
 # send_parts WHOLE GROWING EXPECTED NUMBER...: uploads parts of the file GROWING. The file WHOLE appears when GROWING is
@@ -63,7 +63,7 @@ send_parts() {
     local whole=$1 growing=$2 expected=$3 number complete size offset bytes
     shift 3
     for number in "$@"; do
-        [[ ! -s $(record "$number") ]] || continue
+        [[ ! -s $(md5_file "$number") ]] || continue
         offset=$(((number - 1) * WDRIP_PART_BYTES))
         while :; do
             # Checked before the size: a complete file no longer grows.
@@ -99,7 +99,7 @@ begin_sending() {
 # Prints the uploaded parts with their MD5s.
 print_parts() {
     local file json='' prefix
-    prefix=$(record '')
+    prefix=$(md5_file '')
     for file in "$prefix"*; do
         [[ ! -s $file ]] || json+=${json:+,}\"${file#"$prefix"}\":\"$(<"$file")\"
     done
@@ -110,7 +110,7 @@ print_parts() {
 discard_if_sent() {
     local number parts=$((($(stat -c %s "$1") + WDRIP_PART_BYTES - 1) / WDRIP_PART_BYTES))
     for ((number = 1; number <= parts; number++)); do
-        [[ -s $(record "$number") ]] || return 0
+        [[ -s $(md5_file "$number") ]] || return 0
     done
     rm -rf "${SNAPSHOTS:?}/$WDRIP_DATE"
 }

@@ -62,13 +62,13 @@ restored_post() {
 }
 
 # Ignores informer-sync: an undecodable object fails that check forever, although other resources can be listed.
-api_is_ready() {
+api_answers() {
     api --fail --retry 0 --max-time 5 "$API/readyz?exclude=informer-sync" >/dev/null
 }
 
 # shellcheck disable=SC2329 # wait_until calls it
-api_is_ready_or_exited() {
-    api_is_ready || has_exited api
+api_answers_or_exited() {
+    api_answers || has_exited api
 }
 
 # The credentials are valid for this API server only: the machine has none of the cluster's.
@@ -94,7 +94,7 @@ start_api() {
     start api kube-apiserver ${arguments[@]+"${arguments[@]}"} --token-auth-file="$open/tokens" \
         --tls-cert-file="$open/certificate" --tls-private-key-file="$open/key" \
         --service-account-key-file="$open/key" --service-account-signing-key-file="$open/key"
-    wait_until 300 "the API server to be ready" api_is_ready_or_exited && api_is_ready && return 0
+    wait_until 300 "the API server to be ready" api_answers_or_exited && api_answers && return 0
     reason=$(journalctl --unit="$units-api" --no-pager --lines=2000 --output=cat | fatal_line)
     [[ -n $reason ]] || reason=$(api "$API/readyz?verbose" | grep -o '^\[-\][^ ]*' | paste -sd' ' || true)
     tail_unit "$units-api" 40

@@ -81,7 +81,7 @@ run_kubeadm_phases() {
     note component kubeadm
 }
 
-start_etcd() {
+start_rehearsal_etcd() {
     start etcd etcd --data-dir "$open/etcd" --quota-backend-bytes 8589934592 \
         --listen-client-urls http://127.0.0.1:2379 --advertise-client-urls http://127.0.0.1:2379 \
         --listen-peer-urls http://127.0.0.1:2380
@@ -185,7 +185,7 @@ export KUBECONFIG=/etc/kubernetes/super-admin.conf
 [[ ! -d $settings/coredns ]] || start_coredns
 if run_kubeadm_phases; then
     prepare_client
-    if start_etcd && start_api_server; then
+    if start_rehearsal_etcd && start_api_server; then
         read_objects
         try_controllers
     fi

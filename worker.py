@@ -220,6 +220,7 @@ def activities(clients: Clients) -> list[Callable[..., Any]]:
         method
         for instance in (activity_class(clients) for activity_class in classes)
         for method in (getattr(instance, name) for name in dir(instance) if not name.startswith("_"))
+        # The SDK has no public way to recognize an activity. See tests/test_private_sdk.py.
         if hasattr(method, "__temporal_activity_definition")
     ]
 

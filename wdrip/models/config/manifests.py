@@ -84,8 +84,7 @@ def parse_manifests(field: str, source: Source) -> Iterator[Manifest]:
             document = read_as_kubectl(node)
             is_empty = is_empty and not document
             for item in _objects(document):
-                if missing := _find_missing_field(item):
-                    problem = f"document {number} of {name} has no {missing}"
+                if problem := _check_required_fields(item, f"document {number} of {name}"):
                     raise _incomplete_object_error(field, problem, node, source)
                 yield Manifest(file=PurePath(name).name, content=item)
     except yaml.MarkedYAMLError as error:
@@ -177,10 +176,10 @@ def _find_lookalike_node(node: Node) -> tuple[int, Cause] | None:
     return next(((item.line, cause) for item in suspects if (cause := find_lookalike(item.text))), None)
 
 
-def _find_missing_field(content: Any) -> str:
-    """Return the first required field that the object lacks; empty if it is complete."""
+def _check_required_fields(content: Any, subject: str) -> str:
+    """Say which required field the object lacks; empty if it is complete."""
     if not isinstance(content, dict):
-        return "keys"  # The caller reports that the document "has no keys".
+        return f"{subject} has no keys"
     metadata = content.get("metadata")
     fields = {
         "apiVersion": content.get("apiVersion"),
@@ -189,8 +188,8 @@ def _find_missing_field(content: Any) -> str:
     }
     for name, value in fields.items():
         if not isinstance(value, str) or not value:
-            return name
+            return f"{subject} has no {name}"
         # Some names, such as a Role's, may have any character.
         if name != "metadata.name" and not value.isascii():
-            return f"valid {name}"
+            return f"{subject} has no valid {name}"
     return ""

@@ -104,7 +104,7 @@ def describe_stalled(observation: ClusterObservation, memory: Memory) -> str:
         return ""
     renewals = [renewed for name in names if (renewed := (observation.leaders or {}).get(name))]
     since = f" since {max(renewals):%H:%M:%S} UTC" if renewals else ""
-    return f"no {' and no '.join(names)} has held its leader lease{since}"
+    return f"no instance of {' or '.join(names)} has held its leader lease{since}"
 
 
 def find_unelected(

@@ -15,10 +15,10 @@ from wdrip.process_exit import exit_process
 @name_argument(required=False, help="Migrate only this cluster; by default all of the context.")
 @context_option
 def command(name: str | None) -> int:
-    """Take over the clusters of wdrip 0.2.0.
+    """Take over the clusters of a version of wdrip that is too old for `wdrip rollout`.
 
-    Stop the workers of 0.2.0 and start a worker of this version first. No machine and nothing in a cluster is
-    changed: each cluster's workflow is replaced by one that continues with the old one's state. It is
+    Only an upgrade from before 0.3.0 needs this. Stop the old workers and start a new one first. Each
+    cluster's workflow is replaced, and keeps its state. No machine and nothing in a cluster is changed. It is
     safe to repeat.
     """
     return asyncio.run(_migrate(name))

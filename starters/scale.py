@@ -28,7 +28,7 @@ from wdrip.process_exit import exit_process
 def command(name: str, target: int, wait: bool) -> int:
     """Set how many masters a cluster has, like `kubectl scale masterset masterset --replicas N`.
 
-    Returns when the request is accepted. Masters are added and removed one at a time.
+    Returns when the request is accepted. Up to two masters join at a time, and they leave one at a time.
     """
     from wdrip.models.reconcile.master_replicas import check_replicas
 

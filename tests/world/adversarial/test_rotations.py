@@ -22,7 +22,7 @@ from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.rotation import machines
 
 HISTORIES = 3 if list(SEEDS) == [0] else 15
-"""Of one seed. Each takes up to two seconds, so `make test` plays only a few."""
+"""Of one seed. Each takes up to two seconds, so the fixed seed plays only a few."""
 
 
 def run_until(world: RotationWorld, holds: Callable[[], object]) -> None:

@@ -79,6 +79,6 @@ if [ "${POSTGRES_PASSWORD:-$saved}" != "$saved" ]; then
   echo "wdrip: warning: .env keeps its POSTGRES_PASSWORD, which differs from the one in the environment" >&2
 fi
 if [ "${saved:-temporal}" = temporal ]; then
-  echo "wdrip: warning: the database has the default password; see docs/tasks/running.md" >&2
+  echo "wdrip: warning: the database has the default password; to change it, see docs/reference/deployment/worker.md#docker-compose" >&2
 fi
 echo "wdrip: wrote $PWD/.env; save it with your configuration" >&2

@@ -83,7 +83,7 @@ def test_the_build_id_covers_every_kind_of_file_in_the_wheel() -> None:
 def test_up_says_how_to_install_what_it_lacks(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setattr(stack, "_MODULES", ("aiohttp", "no_such_module"))
     made = stack.LocalStack(tmp_path / "state", tmp_path / "config")
-    with pytest.raises(PermanentError, match=r"no_such_module.*pip install 'wdrip\[local\]'"):
+    with pytest.raises(PermanentError, match=r"no_such_module.*install\.sh.*--local"):
         made.up(print)
     assert not (tmp_path / "state").exists()
 

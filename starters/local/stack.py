@@ -260,7 +260,7 @@ def require_installed() -> None:
 
 def _not_installed_error(what: str) -> PermanentError:
     return PermanentError(
-        f"{what} is not installed; run `pip install 'wdrip[local]'`, or `make setup` in a checkout"
+        f"{what} is not installed; run install.sh again with `--local`, or `make setup` in a checkout"
     )
 
 

@@ -67,6 +67,12 @@ def test_an_existing_database_keeps_its_password_and_shards(checkout):
     assert expected.items() <= read_env(checkout).items()
 
 
+@pytest.mark.parametrize("script", ["compose-env.sh", "temporal/setup-schema.sh"])
+def test_the_warning_of_the_default_password_names_the_page_that_says_how_to_change_it(script):
+    page = re.search(r"default password.*(docs/\S+\.md)", (_ROOT / "deploy" / script).read_text())[1]
+    assert r"\password" in (_ROOT / page).read_text(encoding="utf-8")
+
+
 SPELLINGS = [
     "\ufeffPOSTGRES_PASSWORD=temporal\nTEMPORAL_SHARDS=64\n",
     "POSTGRES_PASSWORD=temporal\r\nTEMPORAL_SHARDS=64\r\n",

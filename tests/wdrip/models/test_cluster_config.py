@@ -10,6 +10,8 @@ from hypothesis import strategies as st
 
 from tests.world.examples import CONFIG
 from wdrip.errors import InvalidInput, SeveralInvalid
+from wdrip.models.base.parsing import read_yaml
+from wdrip.models.config.audit_policy import AuditPolicy
 from wdrip.models.config.backup_policy import BackupPolicy
 from wdrip.models.config.cluster import ClusterConfig
 
@@ -336,3 +338,9 @@ def test_schema_uses_the_yaml_keys() -> None:
     assert "kubeadmToken" in schema["$defs"]["Kubernetes"]["properties"]
     assert schema["properties"]["quorumLoss"] == {"$ref": "#/$defs/QuorumLossPolicy"}
     assert set(schema["$defs"]["QuorumLossPolicy"]["properties"]) == {"actAfterSeconds"}
+
+
+@pytest.mark.parametrize(("text", "remedy"), [("", "lines$"), ("kind: Policy", "add it as `apiVersion: ")])
+def test_errors_in_an_audit_policy_do_not_name_the_installation_page(text, remedy):
+    with pytest.raises(InvalidInput, match=remedy):
+        read_yaml(AuditPolicy, text, "policy.yaml")

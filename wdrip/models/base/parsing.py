@@ -48,6 +48,8 @@ _DURATION = (
     "must be a whole number of seconds or a duration",
     "write digits without quotes, or use the lower-case units d, h, m and s, as in `1h30m`",
 )
+_MODELS_WITH_EXAMPLE = frozenset({"ClusterConfig", "ConfigFile"})
+"""The files that docs/get-started/install.md shows. Messages about other input must not name that page."""
 _MESSAGES = {
     "missing": ("is missing", "add it as in docs/get-started/install.md"),
     "string_type": ("must be text", "write a string, in quotes if it looks like a number"),
@@ -177,7 +179,9 @@ def read_with_warnings(
     is_public = find_public_keys(model)  # Tells which values an error may quote.
     root, reader = parse_document(source, is_public), TypedReader(variables, source.text)
     if root is None or root.kind is not MAPPING:
-        remedy = "write `key: value` lines as in docs/get-started/install.md"
+        remedy = "write `key: value` lines"
+        if model.__name__ in _MODELS_WITH_EXAMPLE:
+            remedy += " as in docs/get-started/install.md"
         if root is not None and (cause := find_lookalike(root.text)):
             raise NodeError(root.line, *cause).in_file(Lines.of(source, is_public))
         raise InvalidInput(source.name, "has no keys", remedy)
@@ -318,8 +322,11 @@ def _choose_message(error: ErrorDetails, model: type[BaseModel]) -> Cause:
     if message == _NUMBER and str(location[-1]).endswith("Seconds"):
         return _DURATION
     # The example in the manual is sure to have only the keys that every file needs.
-    if kind == "missing" and any(
-        key not in _shape_at(model, location[:depth]).required_keys for depth, key in enumerate(location)
+    if kind == "missing" and (
+        model.__name__ not in _MODELS_WITH_EXAMPLE
+        or any(
+            key not in _shape_at(model, location[:depth]).required_keys for depth, key in enumerate(location)
+        )
     ):
         return problem, f"add it as `{location[-1]}: …`"
     if kind == "model_type" and (shape := _shape_at(model, location)).keys:

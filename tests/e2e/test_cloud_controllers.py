@@ -1,13 +1,16 @@
 """The examples for Alibaba's controllers, on a real API server with its controllers. No pod runs."""
 
 import json
+import time
 from pathlib import Path
 
 import pytest
 
 from activities.create.objects import _apply_all
+from activities.observation.tainted_nodes import with_tainted_nodes
 from tests.localcloud.running import wait_until
 from tests.objects.control_plane import run_control_plane
+from wdrip.clients.kubernetes.objects.nodes import node_state
 from wdrip.models.config.manifests import read_manifests
 from wdrip.security.bundle import SecretsBundle
 
@@ -86,3 +89,22 @@ def test_a_claim_gets_the_class_that_tags_and_retains_its_disk(plane) -> None:
     storage_class = plane.get("storageclass", plane.get("pvc", "data")["spec"]["storageClassName"])
     assert storage_class["parameters"]["diskTags/ack.aliyun.com"] == "prod"
     assert storage_class["reclaimPolicy"] == "Retain"
+
+
+def test_the_summary_of_a_tainted_node_shows_when_it_must_be_read_for_its_pressure(plane) -> None:
+    spec = {"taints": [{"key": "dedicated", "effect": "NoSchedule"}]}
+    node = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": "pressed"}, "spec": spec}
+    plane.kubectl("create", "-f", "-", stdin=json.dumps(node))
+
+    def report(pressure: str, taints: int) -> str:
+        # The times in managedFields are whole seconds.
+        time.sleep(1)
+        conditions = [{"type": "Ready", "status": "True"}, {"type": "DiskPressure", "status": pressure}]
+        patch = json.dumps({"status": {"conditions": conditions}})
+        plane.kubectl("patch", "node", "pressed", "--subresource=status", "-p", patch)
+        assert wait_until(lambda: len(plane.get("node", "pressed")["spec"]["taints"]) == taints, 30)
+        with plane.open_api() as api:
+            nodes = map(node_state, with_tainted_nodes(api, api.list_node_summaries()))
+            return next(node.impairment for node in nodes if node.name == "pressed")
+
+    assert [report("False", 1), report("True", 2), report("False", 1)] == ["", "DiskPressure", ""]

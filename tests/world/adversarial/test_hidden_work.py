@@ -57,7 +57,7 @@ def test_a_rollout_whose_drains_are_blocked_does_not_keep_a_pod_from_the_zone_of
         assert (len(stage.cluster.serving("db")), len(stage.cluster.workers(POOL))) == (1, 3)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_rollout_that_waits_for_a_paused_node_does_not_hide_a_pod_that_lacks_its_zone():
     with WorkloadStage(1, 2, workloads=(DATABASE,)) as stage:
         strand_the_database(stage)

@@ -12,31 +12,24 @@ import tempfile
 import threading
 import time
 from collections.abc import Sequence
-from contextlib import ExitStack, suppress
 from pathlib import Path
-from typing import TYPE_CHECKING
-from urllib.parse import quote
 
 from hack.terminal_svg import draw
 from tests.docs.browser import install_browser, open_browser
 from tests.docs.terminal import Capture, read_captures
 from tests.docs.tutorial import FOLDER, PAGE, check_tutorial, copy_output, run_tutorial, write_output
 
-if TYPE_CHECKING:
-    from playwright.sync_api import Page
-
 _ROOT = Path(__file__).parents[1]
 _IMAGES = _ROOT / "docs/images"
 _TRANSLATION = _ROOT / "docs/zh/get-started/tutorial.md"
 _CAST = "tutorial.cast"
+_SCREENSHOT = "web-ui.png"
 _SCENES = {
     "1/3  Create a cluster": ("wdrip create", "wdrip get -r kubeconfig", "kubectl get nodes"),
     "2/3  Undo a deletion": ("kubectl delete namespace", "wdrip restore", "kubectl get configmap"),
     "3/3  Recover the whole cluster": ("kubectl delete configmap", "wdrip recover", "kubectl get configmap"),
 }
 """How the commands of the recording begin, in the tutorial's order."""
-_PHOTOGRAPHED = {"wdrip create": "Cluster", "wdrip recover": "Recover"}
-"""The type of workflow that is photographed while a command runs."""
 _logger = logging.getLogger(__name__)
 
 
@@ -59,48 +52,41 @@ def capture(folder: Path) -> None:
 
 
 def _observe(home: Path, folder: Path, ended: threading.Event) -> None:
-    """Log the tutorial's progress, take screenshots, and save Temporal's database for further ones."""
-    state, previous = home / FOLDER / "state", ""
-    # One browser serves the whole run, because the Web UI's first load is slow.
-    with ExitStack() as stack, open_browser() as tab:
-        # The pause leaves the cores to the machines.
-        while not ended.wait(4):
-            captures = read_captures(folder / _CAST)
-            command = " ".join(captures[-1].command.split()[:2]) if captures else ""
-            if command != previous:
-                _logger.info("running %s", command)
-            previous = command
-            if command in _PHOTOGRAPHED:
-                # An open file can still be copied after `wdrip down` has removed it.
-                for name in ("temporal.db", "temporal.db-wal"):
-                    with suppress(FileNotFoundError, FileExistsError):
-                        source = stack.enter_context((state / name).open("rb"))
-                        target = stack.enter_context((folder / name).open("xb"))
-                        stack.callback(shutil.copyfileobj, source, target)
-                try:
-                    port = json.loads((state / "ports.json").read_text(encoding="utf-8"))["webUi"]
-                    _photograph(tab, f"http://127.0.0.1:{port}", _PHOTOGRAPHED[command], folder)
-                except Exception:
-                    _logger.exception("a screenshot failed, and the tutorial continues")
+    """Log the tutorial's progress, and take the screenshot once the recovery has ended."""
+    previous = ""
+    while not ended.wait(4):
+        commands = [" ".join(found.command.split()[:2]) for found in read_captures(folder / _CAST)]
+        if commands and commands[-1] != previous:
+            previous = commands[-1]
+            _logger.info("running %s", previous)
+        if "wdrip recover" in commands[:-1] and not (folder / _SCREENSHOT).exists():
+            try:
+                ports = json.loads((home / FOLDER / "state/ports.json").read_text(encoding="utf-8"))
+                _photograph(f"http://127.0.0.1:{ports['webUi']}", folder / _SCREENSHOT)
+            except Exception:
+                _logger.exception("the screenshot failed, and the tutorial continues")
 
 
-def _photograph(tab: "Page", web: str, kind: str, folder: Path) -> None:
-    """Save the timeline of the running workflow of that type, if there is one."""
-    query = quote(f'WorkflowType="{kind}" AND ExecutionStatus="Running"')
-    listing = f"{web}/api/v1/namespaces/default/workflows?query={query}"
-    tab.goto(listing)
-    if not (found := json.loads(tab.inner_text("pre")).get("executions")):
-        return
-    execution = found[0]["execution"]
-    path = f"{quote(execution['workflowId'], safe='')}/{execution['runId']}"
-    tab.set_viewport_size({"width": 1440, "height": 1500})
-    tab.goto(f"{web}/namespaces/default/workflows/{path}/timeline")
-    tab.get_by_text(execution["workflowId"]).filter(visible=True).first.wait_for()
-    tab.wait_for_timeout(3000)
-    state = "running" if tab.get_by_text("Request Cancellation").count() else "ended"
-    tab.screenshot(path=folder / f"{time.time():.0f}-{kind}-{state}.png")
-    # The page's animations would take a core.
-    tab.goto("about:blank")
+def _photograph(web: str, target: Path) -> None:
+    """Save the recovery's timeline, with the filter that the tutorial describes."""
+    path = "namespaces/default/workflows/demo%2Frecover"
+    with open_browser() as tab:
+        tab.goto(f"{web}/api/v1/{path}")
+        run = json.loads(tab.inner_text("pre"))["workflowExecutionInfo"]["execution"]["runId"]
+        # In a narrower window, the labels cover the bars.
+        tab.set_viewport_size({"width": 1800, "height": 1500})
+        tab.goto(f"{web}/{path}/{run}/timeline?sort=ascending")
+        menu = tab.get_by_role("button", name="Filter", exact=True).last
+        menu.click()
+        tab.get_by_test_id("Signal").click()
+        menu.click()
+        tab.wait_for_timeout(3000)
+        # The whole window would be too small to read in the manual.
+        heading = tab.get_by_role("heading", name="Timeline").bounding_box()
+        if heading is None:
+            raise LookupError("the Web UI shows no timeline")
+        left, top = heading["x"] - 16, heading["y"] - 16
+        tab.screenshot(path=target, clip={"x": left, "y": top, "width": 1784 - left, "height": 680})
 
 
 def select_scenes(captures: Sequence[Capture]) -> dict[str, list[Capture]]:
@@ -112,7 +98,7 @@ def select_scenes(captures: Sequence[Capture]) -> dict[str, list[Capture]]:
 
 
 def render(folder: Path) -> None:
-    """Write the recording, the tutorial's output in both languages, and the last screenshot of a recovery."""
+    """Write the recording, the tutorial's output in both languages, and the screenshot of a recovery."""
     captures = read_captures(folder / _CAST)
     for captured in captures:
         # The tutorial ran in a temporary home folder.
@@ -125,9 +111,9 @@ def render(folder: Path) -> None:
     PAGE.write_text(page, encoding="utf-8")
     if _TRANSLATION.exists():
         _TRANSLATION.write_text(copy_output(page, _TRANSLATION.read_text(encoding="utf-8")), encoding="utf-8")
-    if not (screenshots := list(folder.glob("*-Recover-running.png"))):
-        raise SystemExit(f"{folder} has no screenshot of a running recovery; everything else was written")
-    shutil.copy(max(screenshots), _IMAGES / "web-ui.png")
+    if not (folder / _SCREENSHOT).exists():
+        raise SystemExit(f"{folder} has no screenshot of a recovery; everything else was written")
+    shutil.copy(folder / _SCREENSHOT, _IMAGES)
 
 
 def check(folder: Path) -> None:

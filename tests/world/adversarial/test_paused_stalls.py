@@ -5,6 +5,7 @@
 
 import pytest
 
+from tests.world.adversarial.changes import Applies, ChangeWorld
 from tests.world.adversarial.history import (
     POOL,
     Breaks,
@@ -117,6 +118,13 @@ def test_a_rollout_that_waits_for_a_paused_new_machine_has_not_stalled():
         pause(stage, stage.cluster.workers(POOL)[-1])
         assert list_stalls(stage) == {}
         assert stage.outdated()
+
+
+def test_a_change_that_waits_for_the_repair_of_a_paused_master_has_not_stalled():
+    world = ChangeWorld(3, 0)
+    PausesNode(0, 1, 2700, stops=True).happen(world)
+    world.play([Applies(60)])
+    assert not [event.message for event in world.loop.stalls.events if event.reason == "Stalled"]
 
 
 def test_a_pool_grows_while_a_node_that_was_paused_during_its_drain_is_still_cordoned():

@@ -206,6 +206,8 @@ class _Stage:
         unhealthy = [master for master in healable if master not in plane.healthy_masters]
         if unhealthy and kind is StageKind.WRITE_CONFIG and not _may_break_joins(plane, self.change):
             # Heal these masters first, while the record names the package that is known to work.
+            if all(plane.is_paused(master.id) for master in unhealthy):
+                return wait_for_annotation(f"healing of master {describe_masters(unhealthy)} is held")
             return self._wait(f"{describe_masters(unhealthy)} must become healthy first")
         return self._act(StepKind.RUN_STAGE, seconds=60 * _MINUTES.get(kind, _DEFAULT_MINUTES))
 

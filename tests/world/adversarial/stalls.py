@@ -80,7 +80,7 @@ class StallJudge:
     _progress: dict[str, datetime] = field(default_factory=dict)
     """When wdrip must last have seen each group complete, or closer than before."""
     _paused_masters: set[str] = field(default_factory=set)
-    """The masters whose Nodes were paused when the API server last served."""
+    """The masters whose Nodes were paused when wdrip could last read them, or have been paused since."""
     _outdated: set[str] = field(default_factory=set)
     _judged_events: int = 0
 
@@ -90,7 +90,7 @@ class StallJudge:
         cluster, now = judge.cluster, judge.cluster.now()
         is_paused = judge.paused_until is not None and now < judge.paused_until
         if cluster.serves():
-            self._paused_masters = {host.id for host in cluster.masters() if cluster.is_paused(host)}
+            self._paused_masters |= {host.id for host in cluster.masters() if cluster.is_paused(host)}
         else:
             # All work waits for the repair of a paused master, and its annotation cannot be removed.
             is_paused |= any(
@@ -179,6 +179,8 @@ class StallJudge:
         """Call it after each observation; with `is_blind` if that has failed. Raises RuleBroken."""
         judge = self.judge()
         now = judge.cluster.now()
+        if judge.cluster.serves() and not is_blind:
+            self._paused_masters = {one.id for one in judge.cluster.masters() if judge.cluster.is_paused(one)}
         self.events += self.alerts.announce_due(now)
         self._forbid_false_stalls()
         self._note_progress(during_step=during_step)

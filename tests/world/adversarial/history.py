@@ -431,15 +431,27 @@ class Stage:
             raise RuleBroken(f"what is remembered takes {max(sizes)} bytes")
 
     def _follow_advice(self) -> None:
-        """Do what the wait's message advises: `kubectl delete node` lets a machine be replaced, and a paused
-        master that has taken the API server down needs its user's repair."""
+        """Do what the wait's message advises: deleting a Node or releasing a machine has it replaced, and a
+        paused master that has taken the API server down needs its user's repair."""
         if name := self.advised_node():
             self.cluster.delete_node(name)
         decision = self.loop.decision
+        self._release_if_advised()
         if isinstance(decision, Wait) and "repair the machine yourself" in decision.message:
             for host in self.cluster.masters():
                 if re.search(rf"\b{host.id}\b", decision.message):
                     host.status, host.hung, host.fault = "Running", False, None
+
+    def _release_if_advised(self) -> Host | None:
+        """Release and return the machine that the current wait names, if it is broken."""
+        decision = self.loop.decision
+        advice = isinstance(decision, Wait) and re.search(r"if (\S+) is broken, release it", decision.message)
+        host = self.cluster.hosts.get(advice[1]) if advice else None
+        if host is None or host.works:
+            return None
+        del self.cluster.hosts[host.id]
+        assert self.cluster.is_quorate(), f"the advised release of {host.id} takes the quorum away"
+        return host
 
     def advised_node(self) -> str:
         """Return the Node that the current wait advises users to delete; empty if there is none."""

@@ -1,11 +1,14 @@
-"""The advice to replace a machine by deleting its Node, which also deletes the machine's local volumes."""
+"""The advice on how to have a machine replaced, which also deletes the machine's local volumes."""
 
 from collections.abc import Iterable
 
 from wdrip.models.base.text import abbreviate_list, singular_or_plural
 from wdrip.models.observation.cluster import MachineState
+from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.etcd.consistency import describe_data_difference
+from wdrip.planning.facts import symptoms
 from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.facts.retries import JOIN_GRACE
 
 
 def advise_replacement(plane: ControlPlane, machines: Iterable[MachineState]) -> str:
@@ -24,6 +27,19 @@ def advise_replacement(plane: ControlPlane, machines: Iterable[MachineState]) ->
     if machine is None:
         return "check the kubelets' logs and the machines in the ECS console"
     return f"`kubectl delete node {machine.node_name}` replaces that machine{_describe_loss(plane, machine)}"
+
+
+def advise_release(plane: ControlPlane, machines: Iterable[MachineState]) -> str:
+    """Return a clause on how to replace a machine that has no Node to delete; empty if there is none."""
+    for machine in machines:
+        since = plane.since(symptoms.NODE_MISSING, machine.instance_id)
+        if since is None or machine.subscribed_until:
+            continue
+        # The kubelet first gets time to register its Node again.
+        restarts = plane.memory.tried(machine.instance_id, (StepKind.RESTART_SERVICES,), since)
+        if restarts and plane.at >= restarts[0].finished + JOIN_GRACE:
+            return f"; if {machine.instance_id} is broken, release it in ECS, which deletes its data"
+    return ""
 
 
 def _describe_loss(plane: ControlPlane, machine: MachineState) -> str:

@@ -13,8 +13,9 @@ from wdrip.models.reconcile.decision import Act, Gate, Settled, Target, Wait, fi
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import MASTERS
 from wdrip.models.reconcile.step_kind import StepKind
+from wdrip.planning.etcd.quorum import ChangeKind
 from wdrip.planning.facts import blockers, leases, symptoms
-from wdrip.planning.facts.advice import advise_replacement
+from wdrip.planning.facts.advice import advise_release, advise_replacement
 from wdrip.planning.facts.control_plane import LEASE_OVERDUE, ControlPlane
 from wdrip.planning.facts.remediation import CONFIRM_AFTER, Remediation
 from wdrip.planning.facts.retries import MAX_PAUSE, RECENT
@@ -42,7 +43,7 @@ def heal_masters(plane: ControlPlane, gate: Gate = lambda decision: decision) ->
         _finish_new_disk(plane) or _start_stopped(plane) or _register_nodes(plane) or _remediate(plane)
     )
     repairs = (_take_out_of_service(plane), _restart_controllers(plane), _repair_joins(plane), machine_step)
-    steps = (_wait_if_overloaded(plane), *repairs)
+    steps = (_wait_if_overloaded(plane), *repairs, _wait_for_nodes(plane))
     decision = first_of(gate(guard_step(plane, step)) for step in steps if step is not None)
     return decision if isinstance(decision, Act | Wait) else Settled()
 
@@ -85,24 +86,38 @@ def _start_stopped(plane: ControlPlane) -> Act | Wait | None:
     return None
 
 
-def _register_nodes(plane: ControlPlane) -> Act | Wait | None:
+def _list_lost_nodes(plane: ControlPlane) -> list[Master]:
+    """Return the masters without a Node that the circuit breaker keeps from being replaced."""
+    masters = plane.remaining_masters if plane.has_lost_master_nodes else ()
+    return [master for master in masters if plane.since(symptoms.NODE_MISSING, master.id)]
+
+
+def _register_nodes(plane: ControlPlane) -> Act | None:
     """Make kubelets register their Nodes again if many are missing at once.
 
     The likely cause is not a user, but that etcd was restored from a snapshot older than these Nodes.
     """
-    if not plane.has_lost_master_nodes:
-        return None
-    missing = [master for master in plane.remaining_masters if plane.since(symptoms.NODE_MISSING, master.id)]
-    if not missing:
-        return None
-    for master in missing:
+    for master in _list_lost_nodes(plane):
         since = max(plane.since(symptoms.NODE_MISSING, master.id) or plane.at, plane.at - RECENT)
         if not plane.memory.tried(master.id, (StepKind.RESTART_SERVICES,), since):
             reason = f"{len(plane.masters_without_node)} masters lost their Nodes at once"
             return master.act(StepKind.RESTART_SERVICES, reason)
+    return None
+
+
+def _wait_for_nodes(plane: ControlPlane) -> Wait | None:
+    """Return a wait if the restarts have not brought the Nodes back. It delays no remediation."""
+    missing = _list_lost_nodes(plane)
+    if not missing or _register_nodes(plane):
+        return None
+    dispensable = (
+        master.machine
+        for master in missing
+        if master.member is not None and plane.project_change(ChangeKind.INTERRUPT, master.member.id).safe
+    )
     return Wait(
         message=f"{len(missing)} of {len(plane.masters)} masters still have no Node after a restart of the "
-        "kubelet; check the kubelet's log",
+        f"kubelet; check the kubelet's log{advise_release(plane, dispensable)}",
         until=plane.at + timedelta(minutes=1),
         reason_code=Reason.CIRCUIT_BREAKER,
     )
@@ -111,7 +126,10 @@ def _register_nodes(plane: ControlPlane) -> Act | Wait | None:
 def _remediate(plane: ControlPlane) -> Act | Wait | None:
     """Plan the next remediation, for one unhealthy master at a time; None if there is nothing to do."""
     unhealthy = [master for master in plane.unhealthy_masters if master in plane.remaining_masters]
-    if not unhealthy or (plane.next_to_remove is not None and not _is_last_backend(plane)):
+    # A missing Node counts as consent to wipe the disk, but a user has probably not deleted these.
+    spared = [one for one in _list_lost_nodes(plane) if plane.next_remediation(one).step.traits.replaces]
+    unhealthy = [master for master in unhealthy if master not in spared]
+    if not unhealthy or (plane.next_to_remove is not None and _can_leave(plane, plane.next_to_remove)):
         # While a master is being removed, no other master is remediated.
         return None
     for master in plane.masters:
@@ -126,9 +144,11 @@ def _remediate(plane: ControlPlane) -> Act | Wait | None:
     return _plan_remediation(plane, master, plane.next_remediation(master))
 
 
-def _is_last_backend(plane: ControlPlane) -> bool:
-    """True if the master to remove cannot leave until another one is healthy enough to serve."""
-    return [master for master in plane.masters if master.is_backend] == [plane.next_to_remove]
+def _can_leave(plane: ControlPlane, leaving: Master) -> bool:
+    """False if the load balancer or the quorum needs the master until another one has been healed."""
+    if [master for master in plane.masters if master.is_backend] == [leaving]:
+        return False
+    return leaving.member is None or plane.project_change(ChangeKind.REMOVE, leaving.member.id).safe
 
 
 def _is_blocked(plane: ControlPlane, master: Master) -> bool:

@@ -13,7 +13,7 @@ from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Memory, Outcome, PoolMemory, pool_group
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts import symptoms
-from wdrip.planning.facts.advice import advise_replacement
+from wdrip.planning.facts.advice import advise_release, advise_replacement
 from wdrip.planning.facts.circuit_breakers import TRIP_THRESHOLD, is_tripped
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.remediation import CONFIRM_AFTER, GRACE_PERIODS, UNHEALTHY_AFTER, next_remediation
@@ -373,7 +373,8 @@ class _PoolHealer:
             if machine.instance_id not in plane.memory.held
             and any(plane.since(kind, machine.instance_id) for kind in (symptoms.UNREADY, symptoms.STOPPED))
         )
-        return advise_replacement(plane, broken)
+        release = advise_release(plane, self._machines) if self.name in self.breakers.node_missing else ""
+        return f"check the kubelets' logs{release}" if release else advise_replacement(plane, broken)
 
     def _wait_for_breaker(self, why: str) -> Wait:
         return Wait(

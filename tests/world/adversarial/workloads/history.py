@@ -146,6 +146,8 @@ class WorkloadStage(SharedStage):
             if name := next((name for name in broken if name in cluster.nodes), self.advised_node()):
                 self.judge.deleted_nodes.add(name)
                 cluster.delete_node(name)
+        if released := self._release_if_advised():
+            self.judge.count_loss(released)
         # `find_down` has already required that the pod runs if wdrip can make room for it.
         lacks_zone = isinstance(decision, Wait) and decision.reason_code == "DiskZoneMissing"
         if lacks_zone and "has the local volume" in decision.reason and "raise desired" in decision.reason:

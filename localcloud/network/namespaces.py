@@ -49,7 +49,9 @@ class NamespaceFabric:
         await netns.ip_batch(
             namespace,
             (
-                f"link add {bridge} type bridge forward_delay 0",
+                # Without an address of its own, a bridge takes its lowest port's. Machines would lose their
+                # gateway for some seconds whenever that port changes.
+                f"link add {bridge} address ee:ff:ff:ff:ff:ff type bridge forward_delay 0",
                 f"address add {gateway}/{prefix} dev {bridge}",
                 f"link set {bridge} up",
             ),

@@ -187,3 +187,40 @@ def test_the_unit_starts_no_member_that_has_run_and_lost_its_data(sandbox: Sandb
     log.parent.mkdir(parents=True)
     log.touch()
     assert starts()
+
+
+@pytest.mark.parametrize(
+    ("line", "journal", "restarts"),
+    [
+        (LEARNER, "applied snapshot", True),
+        (LEARNER, "applying snapshot", False),
+        (LEARNER.replace("true", "false"), "applied snapshot", False),
+    ],
+    ids=["stalled", "catching up", "voter"],
+)
+def test_only_a_learner_that_has_its_snapshot_and_does_not_serve_is_restarted(
+    sandbox, line, journal, restarts
+):
+    etcd_with(sandbox, FIRST, UNSTARTED)
+    sandbox.path("/run/answers").touch()
+    sandbox.program("sleep", "#!/bin/bash\nexec /bin/sleep 0.01\n")
+    sandbox.program("journalctl", f"""#!/bin/bash\necho '{{"msg":"{journal}"}}'\n""")
+    starting = f"""
+echo "$1" >>/run/calls
+[[ $1 != start ]] || echo '{line}' >/run/members
+[[ $1 != is-active ]] || (($(grep -c is-active /run/calls) > 5)) || echo activating
+"""
+    systemctl = sandbox.path("/usr/local/sbin/systemctl").read_text()
+    sandbox.program("systemctl", systemctl.replace("\n", starting, 1))
+    assert joining(sandbox).code == 0
+    assert sandbox.path("/run/calls").read_text().count("restart") == restarts
+
+
+def test_an_add_is_repeated_while_etcd_does_not_count_its_newest_member_as_healthy(sandbox):
+    etcd_with(sandbox, FIRST)
+    add = f""""member add")
+        [[ -e /run/refused ]] || {{ echo "etcdserver: unhealthy cluster" | tee /run/refused; exit 1; }}
+        echo '{UNSTARTED}' >>/run/members ;;
+    *)"""
+    sandbox.program("etcdctl", _ETCDCTL.replace("*)", add))
+    assert sandbox.launch(etcd_operations.add_etcd_learner("n2", "192.168.0.78")).code == 0

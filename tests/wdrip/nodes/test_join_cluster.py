@@ -4,8 +4,10 @@ from dataclasses import replace
 
 import pytest
 
+from tests.wdrip.nodes.kubeadm_arguments import GIVEN
 from tests.wdrip.nodes.sandbox import Sandbox
 from wdrip.models.base.refusal import find_refusal
+from wdrip.nodes.kubeadm import JoinInput, join_config
 from wdrip.nodes.operations import join_control_plane, join_worker
 
 BALANCER, OWN = "192.168.0.1", "192.168.0.77"
@@ -140,3 +142,21 @@ exit 1
     machine.program("systemctl", systemctl.replace("\n", '\necho "$*" >>/run/calls\n', 1))
     assert "kubeadm join failed" in machine.launch(JOIN).output
     assert machine.path("/run/calls").read_text().count("restart kubelet") == restarts
+
+
+@pytest.mark.parametrize(
+    ("version", "error", "short_timeouts", "code"),
+    [
+        ("v1.37.3", "", ["0"], 0),
+        ("v1.20.2", "Abort reading the cluster-info ConfigMap", ["1", "0"], 0),
+        ("v1.20.2", "error: anything else", ["1"], 1),
+    ],
+)
+def test_an_old_kubeadm_waits_for_its_discovery_only_after_a_failed_request(
+    machine, version, error, short_timeouts, code
+):
+    fails_if_short = f"""! grep -c '^  timeout: 1ms' "${{!#}}" >>/run/short || ! echo '{error}'"""
+    machine.program("kubeadm", f"#!/bin/bash\n[[ $1 != join ]] || {fails_if_short}\n")
+    config = join_config(JoinInput(version, GIVEN.node, control_plane=False))
+    assert machine.launch(join_worker(config, "n1", "api.wdrip", BALANCER)).code == code
+    assert machine.path("/run/short").read_text().split() == short_timeouts

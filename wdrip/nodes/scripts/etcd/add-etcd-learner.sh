@@ -10,7 +10,12 @@ if [[ -n $known ]]; then
     say "the cluster knows this machine: $known"
 else
     say "adding $peer as a learner"
-    refusal=$(etcd_at "$LOCAL_ETCD" member add "$WDRIP_NEW_NAME" --learner --peer-urls="$peer" 2>&1) || say "$refusal"
+    until refusal=$(etcd_at "$LOCAL_ETCD" member add "$WDRIP_NEW_NAME" --learner --peer-urls="$peer" 2>&1); do
+        say "$refusal"
+        # etcd counts a member as healthy only after it has been connected for five seconds.
+        [[ $refusal == *"unhealthy cluster"* && $SECONDS -lt 7 ]] || break
+        sleep 0.5
+    done
     # Query again: the reply may be lost although the member was added.
     list_members
     known=$(member 4 "$peer")

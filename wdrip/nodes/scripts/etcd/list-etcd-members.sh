@@ -61,12 +61,13 @@ list_certificates() {
     local file end
     for file in "$@"; do
         [[ -f $file ]] || continue
-        end=$(certificate "$file" | openssl x509 -noout -enddate 2>/dev/null) || continue
+        # OpenSSL 3 would spend nine tenths of its time on loading the system's CAs.
+        end=$(certificate "$file" | SSL_CERT_FILE=/dev/null openssl x509 -noout -enddate 2>/dev/null) || continue
         printf 'wdrip-certificate %s %s %s\n' "$(date -u -d "${end#*=}" +%s)" "$(stat -L -c %Y "$file")" "$file"
     done
 }
 
-# Listing takes a second and runs twice per step, so it is cached until a file changes or the hour ends.
+# Listing starts many processes and runs twice per step, so it is cached until a file changes or the hour ends.
 set -- /etc/{kubernetes,etcd}/pki/*.crt /var/lib/kubelet/pki/kubelet{-client-current.pem,.crt} /etc/kubernetes/*.conf
 cache=/run/wdrip/certificates-$({ date +%F-%H; stat -L -c '%i %z %n' "$@" 2>/dev/null || true; } | md5sum | cut -c1-32)
 if [[ ! -f $cache ]]; then

@@ -49,11 +49,17 @@ start_etcd() {
     mkdir -p /var/lib/etcd
     chmod 700 /var/lib/etcd
     changed=$(write_etcd_environment "$1" "$2")
-    systemctl daemon-reload
+    # This also reloads the unit files.
     systemctl enable --quiet etcd
     [[ -z $changed ]] || systemctl stop etcd
     say "starting etcd member $WDRIP_MEMBER_NAME"
     systemctl start --no-block etcd
+}
+
+# Waits up to a second for a starting member to open its port. After a refused connection, etcdctl would wait that long.
+await_etcd_port() {
+    local polls=0
+    until ((++polls > 10)) || (: </dev/tcp/127.0.0.1/2379) 2>/dev/null; do sleep 0.1; done
 }
 
 # give_up_on_etcd WHAT

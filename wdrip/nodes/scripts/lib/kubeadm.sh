@@ -2,6 +2,7 @@
 # Helpers for `kubeadm init` and `kubeadm join`. The configuration contains the token, so it is on tmpfs, and only
 # during the run.
 export KUBEADM_CONFIG=$PRIVATE/kubeadm.yaml
+KUBEADM_LOG=$PRIVATE/kubeadm.log
 
 # Prints the preflight errors to ignore. Others (one CPU, too little memory, ports in use, a bad etcd) fail the run.
 ignored_errors() {
@@ -67,12 +68,12 @@ redact_output() {
 
 # run_kubeadm ARGUMENT...: its output goes to the log, and `kubeadm_reason` reads it.
 run_kubeadm() {
-    kubeadm "$@" 2>&1 | redact_output | tee "$PRIVATE/kubeadm.log"
+    kubeadm "$@" 2>&1 | redact_output | tee "$KUBEADM_LOG"
 }
 
 # Why the last `run_kubeadm` failed: the checks of its preflight, or else its error.
 kubeadm_reason() {
-    local log=$PRIVATE/kubeadm.log
+    local log=$KUBEADM_LOG
     { grep -F '[ERROR ' "$log" || grep -A2 -E '^error' "$log" || tail -2 "$log"; } |
         grep -v '^To see the stack trace' | paste -sd' ' | tr -s ' \t' ' ' | cut -c1-400 || true
 }

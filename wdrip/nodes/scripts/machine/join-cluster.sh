@@ -95,11 +95,22 @@ registration_error() {
         grep -E "${1-.}" | tail -1 | sed -E 's/^[EF][0-9]{4} [^]]*\] //' | cut -c1-500 || true
 }
 
+# run_join ARGUMENT...: an old kubeadm makes its first request after five seconds, or when its discovery times out. So it
+# first runs with a short timeout. If that one request fails, it has changed nothing, and runs again with the usual one.
+run_join() {
+    if [[ $WDRIP_KUBEADM_YAML == *kubeadm.k8s.io/v1beta2* ]]; then
+        sed '/^discovery:$/a\  timeout: 1ms' "$KUBEADM_CONFIG" >"$KUBEADM_CONFIG.quick"
+        ! run_kubeadm join "$@" --config "$KUBEADM_CONFIG.quick" || return 0
+        grep -q "Abort reading the cluster-info" "$KUBEADM_LOG" || return
+    fi
+    run_kubeadm join "$@" --config "$KUBEADM_CONFIG"
+}
+
 # While two CAs are trusted, a master's files must be adapted before any component starts.
 prepare_for_rotation() {
     { [[ " ${skipped[*]-} " == *" preflight "* ]] ||
-        run_kubeadm join phase preflight --config "$KUBEADM_CONFIG" --ignore-preflight-errors "$(ignored_errors)"; } &&
-        run_kubeadm join phase control-plane-prepare all --config "$KUBEADM_CONFIG" && adapt_to_rotation &&
+        run_join phase preflight --ignore-preflight-errors "$(ignored_errors)"; } &&
+        run_join phase control-plane-prepare all && adapt_to_rotation &&
         skipped+=(preflight control-plane-prepare)
 }
 
@@ -111,7 +122,7 @@ join_and_register() {
         say "this machine is already the node $WDRIP_NODE_NAME"
     else
         say "joining the cluster with kubeadm"
-        run_kubeadm join --config "$KUBEADM_CONFIG" --ignore-preflight-errors "$(ignored_errors)" \
+        run_join --ignore-preflight-errors "$(ignored_errors)" \
             --skip-phases "$(join_commas ${skipped[@]+"${skipped[@]}"})" ||
             fail_with_reason 1 "kubeadm join failed" "$(kubeadm_reason)"
     fi

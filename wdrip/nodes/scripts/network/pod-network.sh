@@ -376,6 +376,8 @@ list() {
 follow() {
     local event name ip range code events since=$SECONDS retry=5
     local interval=$((5 + RANDOM % (1 + ${#nodes[@]} / 50)))
+    # A new Node may get its range between the two, and is not Ready without it.
+    [[ -n ${nodes[$WDRIP_NODE_NAME]-} ]] || interval=1
     exec {events}< <(kubectl_nodes "EVENT:.type,$(columns .object)" --watch-only --output-watch-events)
     local watcher=$!
     while :; do

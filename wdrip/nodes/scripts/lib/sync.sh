@@ -10,14 +10,19 @@ sync_file() {
 
 # sync_paths PATH...: syncs each file or tree, and the directories above it. For a missing path, that syncs its removal.
 sync_paths() {
-    local path
-    # Services may delete their files meanwhile. Parallel syncs share a commit of the file system's journal.
+    # Services may delete their files meanwhile.
     # shellcheck disable=SC2016  # the shells that xargs starts expand it
+    local path batch='for path; do
+        [[ ! -e $path ]] || dd if=/dev/null conv=fsync status=none 1<"$path" || [[ ! -e $path ]] || exit; done'
+    # A newer sync saves a process for each file.
+    # shellcheck disable=SC2016
+    [[ $(sync --help) != *--file-system* ]] ||
+        batch='errors=$(LC_ALL=C sync "$@" 2>&1) || { echo "$errors" | grep -v "No such file" >&2; (($? == 1)); }'
+    # Parallel syncs share a commit of the file system's journal.
     for path; do
         find -H "$path" -xdev \( -type f -o -type d \) -print0 2>/dev/null || true
         while path=${path%/*} && [[ -n $path ]]; do printf '%s\0' "$path"; done
-    done | sort -zu | xargs -0 -P4 -n8 bash -c 'for path; do
-        [[ ! -e $path ]] || dd if=/dev/null conv=fsync status=none 1<"$path" || [[ ! -e $path ]] || exit; done' sync
+    done | sort -zu | xargs -0r -P4 -n24 bash -c "$batch" sync
 }
 
 # Syncs now what the launcher syncs at the end of this script, which wdrip/nodes/synced_paths.py lists.

@@ -1,16 +1,22 @@
 """Launches a machine and turns it into the first master, through Cloud Assistant."""
 
+from contextlib import suppress
+from functools import partial
+
 from temporalio import activity
 
+from activities.api.session import cluster_api
 from activities.machine import bootstrap
 from activities.machine.lookup import await_running, cluster_tags, to_machine_record
 from activities.machine.node_setup import MachineSetup
 from activities.machine.run_command import describe_with_log
 from activities.support.clients import ActivityGroup
+from activities.support.parallel import run_both
 from activities.tasks import HandoverTask, InitTask, MachineTask, NodeTask, StartedMachine
 from wdrip import names
 from wdrip.clients.ecs_options import MachineOptions
 from wdrip.errors import TemporaryError, WdripError
+from wdrip.models.api import resources
 from wdrip.models.change.template import Transition
 from wdrip.models.cluster.digests import master_digest
 from wdrip.models.cluster.record import MachineRecord
@@ -44,15 +50,19 @@ class Bootstrap(ActivityGroup):
         """Begin the set-up, start a one-member etcd with TLS, and wait until it is healthy."""
         MachineSetup(self._clients, task).run_before_join()
         ip = task.machine.private_ip
-        self._run(task, operations.start_first_etcd(task.machine.node_name, ip, task.record.uid))
+        start = operations.start_first_etcd(task.machine.node_name, ip, task.record.uid)
+        run_both(partial(self._run, task, start), partial(self._set_endpoint_address, task))
 
     @activity.defn(no_thread_cancel_exception=True)
     def init_control_plane(self, task: InitTask) -> str | None:
         """Run `kubeadm init` and wait for the API server. Returns None; 0.3.0 returned a string."""
-        endpoint = names.endpoint_name(task.record.name)
-        # A master uses its own API server, because a TCP load balancer may be unreachable from its backends.
-        self._run(task, operations.set_endpoint_address(endpoint, task.machine.private_ip))
-        self._run(task, operations.init_control_plane(kubeadm_yaml(task), task.machine.node_name))
+        init = operations.init_control_plane(kubeadm_yaml(task), task.machine.node_name)
+        register = operations.until_node_registered(init)
+        # The address is already set, unless version 0.5.0 or older has started etcd.
+        run_both(partial(self._run, task, register), partial(self._set_endpoint_address, task))
+        # Begin two later steps while kubeadm finishes. They repeat this work, and report its errors.
+        early = partial(run_both, partial(self._try_pod_network, task), partial(self._try_crds, task))
+        run_both(partial(self._run, task, init), early)
         MachineSetup(self._clients, task).run_after_join()
         return None
 
@@ -61,7 +71,9 @@ class Bootstrap(ActivityGroup):
         """Write the machine's CNI configuration from its Node's pod range."""
         network = task.record.config.network
         name, pod_cidr = task.machine.node_name, str(network.podcidr)
-        self._run(task, operations.configure_pod_network(name, pod_cidr, network.net_mask))
+        configure = operations.configure_pod_network(name, pod_cidr, network.net_mask)
+        forward = operations.forward_api_service(str(network.svccidr), task.machine.private_ip)
+        run_both(partial(self._run, task, configure), partial(self._run, task, forward))
 
     @activity.defn(no_thread_cancel_exception=True)
     def collect_diagnostics(self, task: NodeTask) -> str:
@@ -76,6 +88,22 @@ class Bootstrap(ActivityGroup):
             raise
         except WdripError as error:
             return f"(no logs: {error})"
+
+    def _set_endpoint_address(self, task: NodeTask) -> None:
+        # A master uses its own API server, because a TCP load balancer may be unreachable from its backends.
+        endpoint = names.endpoint_name(task.record.name)
+        self._run(task, operations.set_endpoint_address(endpoint, task.machine.private_ip))
+
+    def _try_pod_network(self, task: NodeTask) -> None:
+        if task.record.config.network.is_ours:
+            with suppress(WdripError):
+                self.configure_pod_network(task)
+
+    def _try_crds(self, task: NodeTask) -> None:
+        """Create the CRDs, because the API server delays their objects during their first two seconds."""
+        with suppress(WdripError), cluster_api(self._clients, task.record) as api:
+            api.apply_crd(resources.master_set_crd())
+            api.apply_crd(resources.node_pool_crd())
 
     def _run(self, task: NodeTask, operation: NodeOperation) -> str:
         return bootstrap.run(self._clients, task, operation)

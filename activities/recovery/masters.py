@@ -30,7 +30,7 @@ from activities.runtime.stage_activity import StageCall, stage_activity
 from activities.store.records import find_backup_bucket
 from activities.store.secrets import read_bundle
 from activities.support.clients import ActivityGroup
-from activities.support.parallel import run_both
+from activities.support.parallel import run_both, run_parallel
 from activities.tasks import InitTask, NodeTask
 from wdrip import names
 from wdrip.clients.ecs import EcsClient, Instance
@@ -144,7 +144,12 @@ class RecoveryMasters(ActivityGroup):
         outputs = read_outputs(self._clients, record)
         endpoint = names.endpoint_name(record.name)
         config = kubeadm_yaml(InitTask(record=record, machine=machine, outputs=outputs))
-        self._run(task, recovery.prepare_restored(config, machine.node_name, endpoint))
+        steps = [recovery.prepare_restored(config, machine.node_name, endpoint)]
+        if record.config.network.is_ours:
+            # Start the pod network's service now, so that the Node is Ready as soon as it has its range.
+            pod_cidr = str(record.config.network.podcidr)
+            steps.append(operations.configure_pod_network(machine.node_name, pod_cidr, deadline_seconds=0))
+        run_parallel([partial(self._run, task, step) for step in steps], len(steps))
 
     @stage_activity("clean_stale")
     def remove_stale_nodes(self, task: StageCall) -> tuple[str, ...]:

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from types import MappingProxyType
 
+from wdrip.names import API_PORT
 from wdrip.nodes.launcher import NodeOperation, read_unit, render, render_standalone
 from wdrip.nodes.reservation import render_reservation
 from wdrip.nodes.secret_files import DISCOVERY_FILE
@@ -166,6 +167,11 @@ def init_control_plane(kubeadm_yaml: str, node_name: str) -> NodeOperation:
     )
 
 
+def until_node_registered(init: NodeOperation) -> NodeOperation:
+    """Return an `init_control_plane` whose launch does not wait for kubeadm's last phases."""
+    return replace(init, milestone="[bootstrap-token]")
+
+
 def join_control_plane(
     kubeadm_yaml: str, node_name: str, endpoint_name: str, endpoint_address: str, ip: str
 ) -> NodeOperation:
@@ -218,6 +224,12 @@ def configure_pod_network(
             "UNIT": read_unit("pod-network.service"),
         },
     )
+
+
+def forward_api_service(service_cidr: str, ip: str) -> NodeOperation:
+    """On the only master, at `ip`: let pods reach the API server's Service before kube-proxy has started."""
+    parameters = {"SERVICE_IP": str(ipaddress.ip_network(service_cidr)[1]), "SERVER": f"{ip}:{API_PORT}"}
+    return render("forward-api-service", parameters)
 
 
 def try_services(domain: str) -> NodeOperation:

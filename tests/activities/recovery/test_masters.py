@@ -5,8 +5,10 @@ from dataclasses import replace
 
 import pytest
 
+from activities.create.first_master import Bootstrap
+from activities.machine.launch import read_outputs
 from activities.recovery.masters import RecoveryMasters
-from activities.tasks import RecoverTask
+from activities.tasks import InitTask, RecoverTask
 from tests.activities.indexed import add_to_index
 from tests.activities.recovery.recoveries import ATTEMPT, NEWEST, SNAPSHOT, Recovery
 from tests.activities.scripted import ZONES
@@ -191,6 +193,22 @@ def test_the_control_plane_starts_with_certificates_for_this_clusters_addresses(
     script = recovery.script("prepare-restored")
     assert recovery.cloud.outputs["PublicEndpoint"] in script
     assert recovery.cloud.outputs["PrivateEndpoint"] in script
+
+
+def test_the_pod_network_starts_with_the_private_api_server(recovery, masters, built):
+    recovery.run(masters.start_restored_control_plane, built)
+    assert "WDRIP_SECONDS=0\n" in recovery.script("configure-pod-network")
+
+
+@pytest.mark.parametrize("failing", ["configure-pod-network", "forward-api-service"])
+def test_kubeadm_init_begins_the_pod_network_but_leaves_its_errors_to_the_next_step(recovery, built, failing):
+    clients = recovery.cloud.clients()
+    task = InitTask(
+        record=recovery.record, machine=built.machine, outputs=read_outputs(clients, recovery.record)
+    )
+    recovery.cloud.machines.failing.add(failing)
+    recovery.run(Bootstrap(clients).init_control_plane, task)
+    assert recovery.script(failing)
 
 
 @pytest.fixture

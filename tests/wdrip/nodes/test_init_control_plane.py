@@ -138,3 +138,10 @@ def test_failure_reports_the_failing_components_own_error(machine, kubeadm, kube
     result = machine.launch(operations.init_control_plane(_CONFIG, "n1"))
     assert result.code == 1
     assert result.output.splitlines()[-1].split() == f"ERROR: kubeadm init failed: {reason}".split()
+
+
+@pytest.mark.parametrize(("version", "patches"), [("v1beta2", False), ("v1beta4", True)])
+def test_a_current_kubeadm_creates_coredns_with_the_quick_probe(machine, version, patches):
+    config = f"apiVersion: kubeadm.k8s.io/{version}\n{_CONFIG}"
+    assert machine.launch(operations.init_control_plane(config, "n1")).code == 0
+    assert ("\npatches: {directory: " in machine.path("/run/kubeadm.yaml").read_text()) == patches

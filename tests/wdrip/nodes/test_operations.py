@@ -15,7 +15,7 @@ import pytest
 from tests.wdrip.nodes.node_ready import wait_node_ready
 from tests.wdrip.nodes.sandbox import Sandbox
 from wdrip.nodes import etcd_operations, operations, secret_files
-from wdrip.nodes.launcher import MAX_COMMAND_BYTES, ExitCode, NodeOperation, launch
+from wdrip.nodes.launcher import MAX_COMMAND_BYTES, ExitCode, NodeOperation, launch, render_standalone
 from wdrip.nodes.rotation_operations import update_credentials
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.machine_files import encrypt_for_machine, master_archive, worker_archive
@@ -41,6 +41,7 @@ def every_operation() -> list[NodeOperation]:
         operations.receive_secrets(LONG_URL, "0" * 64),
         operations.set_endpoint_address("apiserver.kubernetes-id-001.wdrip", "192.168.0.77"),
         operations.start_first_etcd(NODE, "192.168.0.77", "uid"),
+        operations.forward_api_service("172.19.0.0/20", "192.168.0.77"),
         etcd_operations.list_etcd_members(ENDPOINTS),
         etcd_operations.add_etcd_learner(NODE, "192.168.0.77"),
         etcd_operations.start_joining_etcd(NODE, "192.168.0.77", "uid", "8e9e05c52164694d", ENDPOINTS),
@@ -264,3 +265,20 @@ def test_an_api_server_that_does_not_answer_is_not_a_cluster_without_nodes(sandb
     sandbox.program("kubectl", "#!/bin/bash\necho 'the server is away' >&2\nexit 1\n")
     result = sandbox.launch(operations.list_nodes())
     assert result.code not in (0, ExitCode.STILL_RUNNING)
+
+
+def test_the_rule_that_forwards_the_api_service_removes_itself(sandbox: Sandbox) -> None:
+    sandbox.program("systemd-run", '#!/bin/bash\n"${@:2}"\n')
+    sandbox.program("sleep", "#!/bin/bash\n")
+    sandbox.program("iptables", '#!/bin/bash\necho "$*"\n')
+    script = operations.forward_api_service("172.19.0.0/20", "192.168.0.77").script
+    added, deleted = sandbox.run(script).output.splitlines()
+    assert "-d 172.19.0.1 --dport 443 -j DNAT --to-destination 192.168.0.77:6443" in added
+    assert deleted == added.replace("-A", "-D") != added
+
+
+@pytest.mark.parametrize(
+    ("paths", "succeeds"), [("/etc/gone/file", True), ("/etc/gone/file /proc/version", False)]
+)
+def test_a_sync_fails_unless_its_only_errors_are_missing_files(sandbox, paths, succeeds):
+    assert (sandbox.run(f"{render_standalone('sync')}\nsync_paths {paths}").code == 0) == succeeds

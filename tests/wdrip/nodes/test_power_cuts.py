@@ -41,10 +41,12 @@ _KUBEADM = f"""#!/bin/bash
 [[ $1 != version ]] || exec echo v1.37.3
 [[ $1 != config ]] || exit 0
 cd /etc/kubernetes
+# Unlike the real phases, of which some run in parallel, these all write the same files.
+exec 7>/run/kubeadm.lock && flock 7
 for file in {{admin,kubelet}}.conf pki/apiserver.{{crt,key}} /var/lib/kubelet/pki/kubelet-client-1.pem; do
     [[ -s $file || ! -e $file ]] || {{ echo "error: cannot load $file"; exit 1; }}
     [[ $1 != certs || $file != *kubelet* ]] || continue
-    install -D /dev/null "$file" && echo "made by kubeadm $1" >"$file"
+    mkdir -p "$(dirname "$file")" && echo "made by kubeadm $1" >"$file"
 done
 [[ $2 == phase && $3 != control-plane || $1 == certs ]] ||
     install -D /dev/stdin manifests/kube-apiserver.yaml <<<manifest

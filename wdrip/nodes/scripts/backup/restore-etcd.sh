@@ -42,6 +42,7 @@ fi
 # Deleting a large file takes seconds, and etcd need not wait for it.
 rm -f "$file" "$UNPACKED.verified" &
 start_etcd new "$WDRIP_MEMBER_NAME=https://$WDRIP_IP:2380"
+await_etcd_port
 wait_until "$(start_seconds)" "the restored etcd to be healthy" healthy_or_full ||
     give_up_on_etcd "the restored member did not become healthy"
 wait

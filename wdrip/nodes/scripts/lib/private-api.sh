@@ -55,6 +55,7 @@ unreadable_objects() {
 
 await_private_api() {
     local reason
+    ! api_is_ready >/dev/null 2>&1 || return 0
     wait_until 300 "the private API server to be ready" ready_or_exited && api_is_ready >/dev/null 2>&1 && return 0
     reason=$(journalctl --unit="$PRIVATE_API" --no-pager --lines=2000 --output=cat | fatal_line)
     [[ -n $reason ]] || reason=$(unreadable_objects)

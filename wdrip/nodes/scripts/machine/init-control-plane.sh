@@ -1,6 +1,11 @@
 #!/bin/bash
 # Runs `kubeadm init` on the first master.
 
+# With kubeadm's 10 s probe period, a new CoreDNS pod is Ready five seconds late on average, e.g. after a recovery. A
+# failing pod still gets thirty seconds.
+dns_patch='{"spec": {"template": {"spec": {"containers":
+    [{"name": "coredns", "readinessProbe": {"periodSeconds": 1, "failureThreshold": 30}}]}}}}'
+
 has_image() {
     ctr --namespace k8s.io images list --quiet | grep "/$1:" >/dev/null
 }
@@ -33,6 +38,12 @@ choose_proxy_mode() {
 adapt_config() {
     local change="s/^mode: .*/mode: $mode/"
     may_set_conntrack || change+='; s/^  maxPerCore: .*/  maxPerCore: 0/; s/^  min: .*/  min: 0/'
+    # Since 1.31, kubeadm can apply the patch itself, so that CoreDNS's first pods need not be replaced.
+    if [[ $WDRIP_KUBEADM_YAML == *kubeadm.k8s.io/v1beta4* ]]; then
+        mkdir "$PRIVATE/patches"
+        echo "$dns_patch" >"$PRIVATE/patches/corednsdeployment.json"
+        change+="; /^kind: InitConfiguration/a patches: {directory: $PRIVATE/patches}"
+    fi
     sed "$change"
 }
 
@@ -62,10 +73,7 @@ rm -f "$KUBEADM_CONFIG"
 wait_until 60 "the API server to be ready" kubectl --kubeconfig /etc/kubernetes/admin.conf get --raw /readyz ||
     fail_with_reason "$NOT_IN_TIME" "the API server is not ready"
 
-# With kubeadm's 10 s probe period, a new CoreDNS pod is Ready five seconds late on average, e.g. after a recovery. A
-# failing pod still gets thirty seconds.
 ! has_image coredns || kubectl --kubeconfig /etc/kubernetes/admin.conf --namespace kube-system patch deployment coredns \
-    --field-manager wdrip --patch '{"spec": {"template": {"spec": {"containers":
-        [{"name": "coredns", "readinessProbe": {"periodSeconds": 1, "failureThreshold": 30}}]}}}}' ||
+    --field-manager wdrip --patch "$dns_patch" ||
     say "note: CoreDNS keeps kubeadm's readiness probe"
 say "kube-proxy: asked $asked, actual $mode${why:+ ($why)}"

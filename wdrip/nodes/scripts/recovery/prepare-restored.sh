@@ -11,9 +11,11 @@ phase() {
 write_files() {
     remove_kubeconfigs
     ! command -v crictl >/dev/null || phase preflight --ignore-preflight-errors "$(ignored_errors)"
+    # Each phase generates its keys on one core.
+    KUBEADM_LOG=$PRIVATE/kubeconfig.log phase kubeconfig all &
     phase certs all
-    phase kubeconfig all
     phase control-plane all
+    wait $! || exit
     adapt_to_rotation
     # RBAC is part of the backup; the group system:masters does not need it.
     if [[ -e $super_admin ]]; then
@@ -99,8 +101,10 @@ start_private_api
 # The kubelet starts after the API server: otherwise its retries would back off.
 prepare_kubelet
 await_private_api
+# kubeadm limits the rate of its requests, so this mostly waits.
+KUBEADM_LOG=$PRIVATE/joins.log write_join_objects &
 start_kubelet
-write_join_objects
 wait_until 120 "the kubelet to register" kubectl get --raw "/api/v1/nodes/$WDRIP_NODE_NAME" ||
     fail_with_reason "$NOT_IN_TIME" "the kubelet has not registered the Node $WDRIP_NODE_NAME"
 mark_control_plane
+wait $!

@@ -1,11 +1,11 @@
 """How long masters and workers take to join, compared with a manual join."""
 
 import asyncio
+import os
+import pickle
+import subprocess
 import sys
 import time
-from collections.abc import Sequence
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
@@ -13,29 +13,16 @@ from pathlib import Path
 from temporalio.client import Client
 
 from benchmarks.clusters import running
-from benchmarks.ratio import Ratio, repeat, run_for_last_line, time_call
+from benchmarks.ratio import Ratio, repeat, run_for_last_line
 from localcloud.images import default_cache
-from tests.e2e.bare import (
-    ENDPOINT,
-    TOKEN,
-    BareMachine,
-    add_voter,
-    bring_up,
-    hand_over,
-    hand_over_secrets,
-    installing,
-    join,
-    join_master,
-    version_of,
-)
+from tests.contract.releases import unpack
 from tests.e2e.live_cluster import JOINED_SECONDS, NAME, LiveCluster
 from tests.e2e.stack import Stack
-from wdrip.nodes.kubeadm import JoinInput, join_config
-from wdrip.nodes.operations import join_worker
 from wdrip.package import NEWEST_VERSION, build_package
-from wdrip.package.build import BuiltPackage
-from wdrip.security.bundle import SecretsBundle
-from wdrip.security.machine_files import worker_archive
+
+_RELEASE = "90b5f5c8"
+"""Version 0.5.0. With the current scripts, each improvement of them would also speed up the baseline."""
+_BASELINE = "the scripts of 0.5.0"
 
 
 @dataclass(frozen=True)
@@ -55,10 +42,10 @@ def measure(folder: Path) -> list[Ratio]:
     one = [(own.one_worker, bare.one_worker) for own, bare, _ in runs]
     five = [(own.five_workers, bare.five_workers) for own, bare, _ in runs]
     return [
-        Ratio.median("1 to 3 masters", "without wdrip", masters, 1.2),
+        Ratio.median("1 to 3 masters", _BASELINE, masters, 1.0),
         Ratio.median("kubectl edit until the first step", "1 to 3 masters", reactions, 0.02),
-        Ratio.median("one worker node", "without wdrip", one, 1.5),
-        Ratio.median("five worker nodes", "without wdrip", five, 1.3),
+        Ratio.median("one worker node", _BASELINE, one, 1.5),
+        Ratio.median("five worker nodes", _BASELINE, five, 1.3),
     ]
 
 
@@ -100,48 +87,18 @@ def _time_pool(cluster: LiveCluster, name: str, machines: int) -> float:
 
 
 def _measure_baseline(folder: Path) -> _Seconds:
-    """Run the same scripts as wdrip, in the same order of changes, on machines without a cloud."""
+    """Run the release's scripts, with the same image and package as the other side."""
+    (released := folder / "released").mkdir(parents=True)
+    unpack(_RELEASE, released)  # type: ignore[no-untyped-call]
     rootfs = Path(run_for_last_line(sys.executable, "-m", "localcloud.images", "prepare"))
     package = build_package(default_cache(), NEWEST_VERSION, print)
-    bundle = SecretsBundle.new(TOKEN)
-    folder.mkdir(parents=True)
-    first, *others = [BareMachine(folder / f"m{n}", f"192.168.0.{76 + n}", f"i-bare{n}") for n in range(9)]
-    with ExitStack() as booted, ThreadPoolExecutor(len(others)) as threads:
-
-        def install(machines: Sequence[BareMachine], *, control_plane: bool) -> None:
-            def boot_and_install(machine: BareMachine) -> None:
-                booted.enter_context(machine.booted(rootfs, "bench"))
-                machine.succeed(installing(machine, package, control_plane=control_plane))
-
-            list(threads.map(boot_and_install, machines))
-
-        def add_masters(machines: Sequence[BareMachine]) -> None:
-            install(machines, control_plane=True)
-            for machine in machines:
-                hand_over_secrets(machine, bundle)
-                add_voter(first, machine)
-                join_master(machine, first, package)
-
-        def add_workers(machines: Sequence[BareMachine]) -> None:
-            install(machines, control_plane=False)
-            list(threads.map(lambda machine: _join_worker(machine, first, package, bundle), machines))
-
-        booted.enter_context(first.booted(rootfs, "bench"))
-        hand_over_secrets(first, bundle)
-        bring_up(first, package)
-        return _Seconds(
-            time_call(add_masters, others[:2]),
-            time_call(add_workers, others[2:3]),
-            time_call(add_workers, others[3:]),
-        )
-
-
-def _join_worker(
-    machine: BareMachine, master: BareMachine, package: BuiltPackage, bundle: SecretsBundle
-) -> None:
-    hand_over(machine, worker_archive(bundle, machine.node.name, machine.ip))
-    config = join_config(JoinInput(version_of(package), machine.node, control_plane=False))
-    join(machine, join_worker(config, machine.node.name, ENDPOINT, master.ip))
+    output = subprocess.check_output(
+        [sys.executable, "-P", Path(__file__).with_name("growth_baseline.py")],
+        input=pickle.dumps((folder / "machines", rootfs, package)),
+        cwd=released,
+        env={**os.environ, "PYTHONPATH": str(released)},
+    )
+    return _Seconds(*map(float, output.splitlines()[-1].split()))
 
 
 async def _time_first_activity(stack: Stack, activity: str, since: datetime) -> float:

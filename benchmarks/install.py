@@ -1,4 +1,4 @@
-"""The CPU time that a worker node needs to install its software, compared with the release 92e35f4."""
+"""The CPU time that a worker node needs to install its software, compared with version 0.3.0."""
 
 import subprocess
 import sys
@@ -46,7 +46,7 @@ def measure(folder: Path) -> list[Ratio]:
             _install(folder / "machine", rootfs, package.archive, partial(_render_released, released)),
         )
     )
-    return [Ratio.median("CPU to install on a worker node", f"with {_RELEASE}", seconds, 0.5)]
+    return [Ratio.median("CPU to install on a worker node", "with 0.3.0", seconds, 0.5)]
 
 
 def _render(url: str, sha256: str, version: str, repository: str) -> str:

@@ -10,6 +10,7 @@ from pathlib import Path
 from benchmarks.clusters import running
 from benchmarks.ratio import Ratio, repeat, run_for_last_line, time_call
 from tests.e2e.live_cluster import NAME, LiveCluster
+from tests.e2e.recording import start_recording
 from tests.e2e.stack import BIN
 from wdrip.clients.oss import Bucket
 from wdrip.package import NEWEST_VERSION
@@ -25,17 +26,27 @@ _SECONDS = 900
 
 def measure(folder: Path) -> list[Ratio]:
     """Measure each run on a separate stack below the folder."""
-    return [_compare(folder, "recover in place", 0, 0.85)]
+    runs = repeat(lambda run: (*_time_both(folder / str(run), 0), _time_defaults(folder / f"defaults-{run}")))
+    plain = [(recovery, script) for recovery, script, _ in runs]
+    defaults = [(recovery, script) for _, script, recovery in runs]
+    return [
+        Ratio.median("recover in place, with the defaults", "shell script", defaults, 0.85),
+        Ratio.median("recover in place, without encryption and deltas", "shell script", plain, 0.85),
+    ]
 
 
 def measure_large(megabytes: int, folder: Path) -> list[Ratio]:
     """Measure a recovery with `megabytes` of ConfigMaps, which the control plane loads into its cache."""
-    return [_compare(folder, f"recover {megabytes:,} MB in place", megabytes, 1.1)]
-
-
-def _compare(folder: Path, name: str, megabytes: int, limit: float) -> Ratio:
     seconds = repeat(lambda run: _time_both(folder / str(run), megabytes))
-    return Ratio.median(name, "shell script", seconds, limit)
+    return [Ratio.median(f"recover {megabytes:,} MB in place", "shell script", seconds, 1.1)]
+
+
+def _time_defaults(folder: Path) -> float:
+    """Time a recovery that decrypts a snapshot and replays the changes since then."""
+    # A scheduled backup would fall into some runs only.
+    with running(folder, "backup: {intervalSeconds: 86400}\n") as cluster:
+        start_recording(cluster)
+        return time_recovery(cluster)
 
 
 def _time_both(folder: Path, megabytes: int) -> tuple[float, float]:

@@ -3,6 +3,8 @@
 They are only reported. A new machine would run the same pods, and depend on the same controllers.
 """
 
+from datetime import datetime, timedelta
+
 from wdrip.models.base.text import abbreviate_list, singular_or_plural
 from wdrip.models.observation.cluster import NodeState
 from wdrip.planning.facts.control_plane import ControlPlane
@@ -20,7 +22,16 @@ def list_impaired(plane: ControlPlane) -> list[NodeState]:
     machines = (one for one in plane.observation.machines if not plane.is_paused(one.instance_id))
     nodes = (plane.nodes.get(machine.node_name) for machine in machines)
     impaired = (node for node in nodes if node is not None and node.impairment and node.is_ready)
-    return sorted(impaired, key=lambda node: (node.impaired_since or plane.at, node.name))
+    return sorted(impaired, key=lambda node: (find_onset(node, plane.at) or plane.at, node.name))
+
+
+def find_onset(node: NodeState, now: datetime) -> datetime | None:
+    """Return when the impairment began, by wdrip's clock; None if that is unknown."""
+    if node.impaired_since is None:
+        return None
+    # The kubelet dates both its conditions and its lease, so the lease shows how far its clock is ahead.
+    onset = node.impaired_since - max((node.lease_renewed or now) - now, timedelta())
+    return onset if onset <= now else None
 
 
 def describe_impairment(nodes: list[NodeState]) -> str:

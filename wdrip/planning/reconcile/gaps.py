@@ -20,7 +20,12 @@ from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.change.proxy_mode import count_turns_left
 from wdrip.planning.facts.blockers import finalizer_blocker
 from wdrip.planning.facts.control_plane import ControlPlane
-from wdrip.planning.facts.impaired_nodes import advise_on_impairment, describe_impairment, list_impaired
+from wdrip.planning.facts.impaired_nodes import (
+    advise_on_impairment,
+    describe_impairment,
+    find_onset,
+    list_impaired,
+)
 from wdrip.planning.facts.system_events import find_near
 from wdrip.planning.gates.machine_guards import guard_step, wait_for_reads
 from wdrip.planning.gates.pause import is_node_pause
@@ -101,7 +106,8 @@ def find_gaps(plane: ControlPlane, observed: Observed, plan: Plan) -> list[Gap]:
 def _measure_impaired(plane: ControlPlane) -> Iterator[Gap]:
     if nodes := list_impaired(plane):
         wait, oldest = Wait(message=describe_impairment(nodes)), nodes[0]
-        yield Gap(IMPAIRED_NODES, wait, replaced=oldest.impaired_since, remedy=advise_on_impairment(oldest))
+        onset = find_onset(oldest, plane.at)
+        yield Gap(IMPAIRED_NODES, wait, replaced=onset, remedy=advise_on_impairment(oldest))
     elif not plane.nodes_readable and IMPAIRED_NODES in plane.memory.shortfalls:
         wait = Wait(message="a Node rejected pods when wdrip could last read the Nodes")
         yield Gap(IMPAIRED_NODES, wait, is_measured=False, remedy="check it once the Nodes can be listed")

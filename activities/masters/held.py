@@ -25,7 +25,8 @@ def hold_master(ecs: EcsClient, api: ClusterApi, machine: MachineState, held_for
     data = read_node_data(api, machine.node_name)
     roles = {names.TAG_ROLE: names.ROLE_RETIRED, names.TAG_FORMER_ROLE: names.ROLE_MASTER}
     ecs.tag_instances([machine.instance_id], {**roles, names.TAG_HELD: held_for or make_hold_tag(data)})
-    why = why_subscription_holds(machine) or why_held(machine.instance_id, machine.node_name, data)
+    node = "" if held_for == NODE_LOST else machine.node_name
+    why = why_subscription_holds(machine) or why_held(machine.instance_id, node, data)
     return why or "the machine is held, not deleted"
 
 

@@ -36,7 +36,7 @@ from wdrip.planning.facts.credentials import forget_denied_attempts
 from wdrip.planning.facts.symptoms import refresh_memory, retain_workers
 from wdrip.planning.facts.system_events import cloud_blockers
 from wdrip.planning.gates.pause import pause_blockers, record_pauses
-from wdrip.planning.healing.workers import record_held
+from wdrip.planning.healing.workers import record_held, record_lost_nodes
 from wdrip.planning.pools.autoscaler.plan import record_scaling
 from wdrip.planning.rotation.dependents import rotation_blockers, update_dependents
 
@@ -247,6 +247,7 @@ def _update_memory(previous: Memory, observed: Observed, record: ClusterRecord, 
         # masters reached so far, or that size would look like a scale-up.
         memory = memory.model_copy(update={"masters_reached": 0})
     memory = record_pauses(memory, observation, task.pause)
+    memory = record_lost_nodes(ControlPlane(observation, memory, record.config, record))
     memory = record_held(ControlPlane(observation, memory, record.config, record))
     # Failed writes are reported until the next status is written.
     failed_writes = select_write_blockers(previous.obstacles) if observation.api is Health.HEALTHY else ()

@@ -10,7 +10,7 @@ import pytest
 from starters.client.health import build_status
 from tests.advice import kubectl
 from tests.advice.kubectl import list_data
-from tests.world.adversarial.history import POOL, Breaks, Part, PoolDeleted, Stops, Workers
+from tests.world.adversarial.history import POOL, Breaks, NodeDeleted, Part, PoolDeleted, Stops, Workers
 from tests.world.adversarial.neighbours.history import Finalizers
 from tests.world.adversarial.neighbours.pods import Storage, Workload
 from tests.world.adversarial.workloads.history import DeletesNode, WorkloadStage
@@ -141,6 +141,38 @@ def test_broken_machines_are_replaced_if_the_advice_is_followed_for_all_at_once(
 
     stage.run(45 * MINUTE, until=is_done)
     assert is_done(), "\n".join([*stage.judge.log, repr(stage.loop.decision)])
+
+
+def lose_nodes(stage: WorkloadStage, *which: int) -> None:
+    """Remove the Nodes of machines whose kubelets have just broken, as a restore of etcd would."""
+    stage.loop.turn()
+    faults = [Breaks(0, one, StepKind.DELETE_MACHINE, Part.KUBELET) for one in which]
+    stage.happen([*faults, *(NodeDeleted(0, one) for one in which)])
+    stage.run(9 * MINUTE)
+
+
+@pytest.mark.parametrize("pool", ["", POOL], ids=["masters", "pool"])
+def test_the_advised_release_of_a_machine_without_a_node_deletes_only_the_data_that_it_names(start, pool):
+    stage = start(1, 3, on_workers=3) if pool else start(3, 0, on_masters=3)
+    lose_nodes(stage, 1, 2)
+    before, message = list_data(stage), stage.loop.decision.message
+    stage.judge.count_loss(stage._release_if_advised())
+    stage.run(30 * MINUTE)
+    (lost,) = (claim for machine, claim in before if machine not in stage.cluster.hosts)
+    assert lost in message
+    assert len(stage.sound(pool)) == 3
+    (held,) = (event for event in stage.loop.stalls.events if event.reason == "MachineHeld")
+    assert "delete the machine in the ECS console" in held.message
+
+
+def test_a_node_that_was_lost_with_others_keeps_its_data_after_they_have_returned(start):
+    stage = start(1, 3, on_workers=3)
+    lose_nodes(stage, 1, 2)
+    repaired, broken, _ = stage.cluster.workers(POOL)
+    repaired.fault = None
+    stage.run(130 * MINUTE)
+    assert broken.id in stage.cluster.hosts
+    assert len(stage.sound(POOL)) == 3
 
 
 def test_a_master_whose_etcd_data_differs_is_replaced_as_advised(start, monkeypatch):

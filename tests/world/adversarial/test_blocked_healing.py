@@ -61,3 +61,31 @@ def test_a_pause_whose_end_an_outage_hides_is_no_stall():
     stage.cluster.nodes[stage.cluster.masters()[0].node_name].paused = True
     stage.play([NodeDeleted(10, 0), Stops(100, 0)])
     assert stage.loop.stalls.events[0].reason == "ApiUnreachable"
+
+
+@pytest.mark.parametrize("masters_with_nodes", [0, 1])
+def test_a_released_master_is_replaced_although_no_other_kubelet_works(masters_with_nodes):
+    stage = Stage(3, 0)
+    lose_nodes(stage, *range(3 - masters_with_nodes))
+    stage.happen([Breaks(0, 2, StepKind.DELETE_MACHINE, Part.KUBELET)])
+    assert stage._release_if_advised()
+    run(stage, 15)
+    assert len(stage.cluster.members) == 3
+    assert any(host.works for host in stage.cluster.masters())
+
+
+def test_a_lost_master_is_replaced_while_the_circuit_breaker_protects_the_others():
+    stage = Stage(3, 0)
+    stage.happen([*(Breaks(0, which, StepKind.DELETE_MACHINE, Part.KUBELET) for which in range(3))])
+    run(stage, 20)
+    stage.happen([Released(0, 2)])
+    run(stage, 15)
+    assert len(stage.cluster.members) == 3
+
+
+def test_a_healthy_etcd_member_stays_while_its_kubelet_fails_and_the_others_have_no_nodes():
+    stage = Stage(3, 0)
+    lose_nodes(stage, 0, 1)
+    stage.happen([Breaks(0, 2, StepKind.DELETE_MACHINE, Part.KUBELET)])
+    run(stage, 30)
+    assert not any("RemoveMember" in line for line in stage.loop.judge.log)

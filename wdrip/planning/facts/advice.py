@@ -16,14 +16,9 @@ def advise_replacement(plane: ControlPlane, machines: Iterable[MachineState]) ->
 
     It names the machine with the least data. The loss comes last, because a long message keeps its end.
     """
-
-    def rank(machine: MachineState) -> tuple[int, bool, float]:
-        data = plane.node_data(machine)
-        return len(data.volumes), bool(data.unknown), machine.created.timestamp()
-
     nodes = plane.nodes
     with_node = (one for one in machines if one.node_name in nodes and not plane.was_node_deleted(one))
-    machine = min((one for one in with_node if not plane.is_paused(one.instance_id)), key=rank, default=None)
+    machine = _choose_machine(plane, with_node)
     if machine is None:
         return "check the kubelets' logs and the machines in the ECS console"
     return f"`kubectl delete node {machine.node_name}` replaces that machine{_describe_loss(plane, machine)}"
@@ -31,15 +26,30 @@ def advise_replacement(plane: ControlPlane, machines: Iterable[MachineState]) ->
 
 def advise_release(plane: ControlPlane, machines: Iterable[MachineState]) -> str:
     """Return a clause on how to replace a machine that has no Node to delete; empty if there is none."""
-    for machine in machines:
+
+    def has_failed_to_register(machine: MachineState) -> bool:
         since = plane.since(symptoms.NODE_MISSING, machine.instance_id)
-        if since is None or machine.subscribed_until:
-            continue
-        # The kubelet first gets time to register its Node again.
+        if since is None:
+            return False
         restarts = plane.memory.tried(machine.instance_id, (StepKind.RESTART_SERVICES,), since)
-        if restarts and plane.at >= restarts[0].finished + JOIN_GRACE:
-            return f"; if {machine.instance_id} is broken, release it in ECS, which deletes its data"
-    return ""
+        return bool(restarts) and plane.at >= restarts[0].finished + JOIN_GRACE
+
+    releasable = (machine for machine in machines if not machine.subscribed_until)
+    machine = _choose_machine(plane, filter(has_failed_to_register, releasable))
+    if machine is None:
+        return ""
+    loss = _describe_loss(plane, machine)
+    return f"; if {machine.instance_id} is broken, release it in ECS, which replaces it{loss}"
+
+
+def _choose_machine(plane: ControlPlane, machines: Iterable[MachineState]) -> MachineState | None:
+    """Return the unpaused machine with the least data."""
+
+    def rank(machine: MachineState) -> tuple[int, bool, float]:
+        data = plane.node_data(machine)
+        return len(data.volumes), bool(data.unknown), machine.created.timestamp()
+
+    return min((one for one in machines if not plane.is_paused(one.instance_id)), key=rank, default=None)
 
 
 def _describe_loss(plane: ControlPlane, machine: MachineState) -> str:

@@ -147,8 +147,17 @@ class ClusterFacts:
         """True if a user has deleted the machine's Node, which tells wdrip to replace the machine."""
         if node := self.nodes.get(machine.node_name):
             return node.deleted is not None
-        by_wdrip = machine.instance_id in self.memory.lost_nodes
-        return self.nodes_readable and machine.instance_id in self.memory.joined and not by_wdrip
+        is_lost = machine.instance_id in self.memory.lost_nodes
+        return self.nodes_readable and machine.instance_id in self.memory.joined and not is_lost
+
+    def was_broken_before_node_loss(self, instance_id: str) -> bool:
+        """True if the machine was being healed when its Node disappeared."""
+        since = self.since(symptoms.NODE_MISSING, instance_id)
+        if since is None or instance_id in self.memory.lost_nodes:
+            return False
+        # While a circuit breaker is tripped, a broken machine's services are restarted once an hour.
+        restarts = self.memory.tried(instance_id, (StepKind.RESTART_SERVICES,), since - 2 * RECENT)
+        return any(restart.finished <= since for restart in restarts)
 
     def was_given_up(self, instance_id: str) -> bool:
         """True if the machine was being healed when its Node disappeared, and a restart has not helped.
@@ -157,14 +166,11 @@ class ClusterFacts:
         belong to working machines, which register them again.
         """
         since = self.since(symptoms.NODE_MISSING, instance_id)
-        if since is None or instance_id in self.memory.lost_nodes:
+        if since is None or not self.was_broken_before_node_loss(instance_id):
             return False
-        # While a circuit breaker is tripped, a broken machine's services are restarted once an hour.
-        restarts = self.memory.tried(instance_id, (StepKind.RESTART_SERVICES,), since - 2 * RECENT)
+        restarts = self.memory.tried(instance_id, (StepKind.RESTART_SERVICES,), since)
         grace = remediation.GRACE_PERIODS[StepKind.RESTART_SERVICES]
-        return any(restart.finished <= since for restart in restarts) and any(
-            since < restart.finished <= self.at - grace for restart in restarts
-        )
+        return any(since < restart.finished <= self.at - grace for restart in restarts)
 
     @property
     def change_ignores_nodes(self) -> bool:
@@ -188,9 +194,10 @@ class ClusterFacts:
 
         planned: the machine would be replaced because it is outdated.
         """
-        reason = why_held(machine.instance_id, machine.node_name, self.node_data(machine))
+        node = "" if machine.instance_id in self.memory.lost_nodes else machine.node_name
+        reason = why_held(machine.instance_id, node, self.node_data(machine))
         if not reason and self._failed_rejoin_with_data(machine):
-            reason = why_held(machine.instance_id, machine.node_name, _ON_DATA_DISKS)
+            reason = why_held(machine.instance_id, node, _ON_DATA_DISKS)
         if not reason:
             return ""
         # A user accepts the loss by deleting the Node, with `--ignore-preflight nodes` for a planned

@@ -71,10 +71,12 @@ class ControlPlane(ClusterFacts):
 
     @cached_property
     def unready_masters(self) -> tuple[str, ...]:
-        """Ids of the masters that are NotReady, or were restarted since the first of them became so."""
+        """Ids of the masters that are NotReady, or were restarted since the first of them became so. Those
+        that have lost their Nodes together count too."""
         # A master whose join has failed was never Ready, so it is no sign of a common cause.
         joined = [master.machine for master in self.masters if not self._has_failed_join(master)]
-        return self.find_affected(joined, {symptoms.UNREADY})
+        lost = self.masters_without_node if self.has_lost_master_nodes else ()
+        return tuple(dict.fromkeys((*self.find_affected(joined, {symptoms.UNREADY}), *lost)))
 
     def is_tripped(self, master: Master) -> bool:
         """True if the circuit breaker protects the master: its etcd is healthy, and so many masters are not
@@ -261,14 +263,17 @@ class ControlPlane(ClusterFacts):
     def excused_masters(self) -> frozenset[str]:
         """The masters for which a replacement does not wait, because wdrip does not heal them.
 
-        These are the overloaded ones and, if a master's Node was deleted, those that the circuit breaker
-        protects. Their etcd members are healthy.
+        These are the overloaded ones and, if a master is gone or its Node was deleted, those that a circuit
+        breaker protects. Their etcd members are healthy.
         """
-        excused = self.overloaded.intersection(one.id for one in self.masters if one.is_healthy_voter)
-        if not any(master.node is None and master.id in self.to_replace for master in self.masters):
+        voters = [master for master in self.masters if master.is_healthy_voter]
+        excused = self.overloaded.intersection(master.id for master in voters)
+        is_short = len(self.masters) < self.memory.masters_reached
+        if not is_short and not any(one.node is None and one.id in self.to_replace for one in self.masters):
             return excused
-        broken = (master for master in self.masters if master.node is not None and self.is_tripped(master))
-        return excused.union(master.id for master in broken if master in self.unhealthy_masters)
+        lost = self.memory.lost_nodes if self.has_lost_master_nodes else ()
+        broken = (master for master in self.unhealthy_masters if master.node and self.is_tripped(master))
+        return excused.union((one.id for one in broken), (one.id for one in voters if one.id in lost))
 
     def _is_broken(self, master: Master) -> bool:
         """True if the master is not a healthy voter, or has failed to join the control plane."""

@@ -233,7 +233,7 @@ def _update_failed_rejoins(memory: Memory, machines: Mapping[str, KnownMachine])
 
 
 def _update_lost_nodes(memory: Memory, observation: ClusterObservation) -> tuple[str, ...]:
-    """Return the existing machines that have no Node because wdrip deleted it."""
+    """Return the existing machines that still have no Node after wdrip has deleted it or found it lost."""
     if observation.nodes is None:
         return memory.lost_nodes
     nodes = nodes_by_name(observation)

@@ -49,6 +49,27 @@ def heal_pool(plane: ControlPlane, pool: str) -> Decision:
     return first_of(guard_step(plane, step) for step in steps if not _is_hold(step))
 
 
+def record_lost_nodes(plane: ControlPlane) -> Memory:
+    """Return the memory with the masters and worker nodes that have lost their Nodes together.
+
+    The loss of such a Node is no consent to delete local volumes, even after the circuit breaker has closed.
+    Call this after `refresh_memory`.
+    """
+    memory, machines = plane.memory, plane.observation.machines
+    missing = [
+        machine
+        for machine in machines
+        if plane.since(symptoms.NODE_MISSING, machine.instance_id)
+        and not plane.was_broken_before_node_loss(machine.instance_id)
+    ]
+    if not missing:
+        return memory
+    pools = _CircuitBreakers(plane, _list_pools(plane)).node_missing
+    tripped = {*pools, ""} if plane.has_lost_master_nodes else set(pools)
+    lost = (machine.instance_id for machine in missing if machine.node_pool in tripped)
+    return memory.model_copy(update={"lost_nodes": tuple(sorted({*memory.lost_nodes, *lost}))})
+
+
 def record_held(plane: ControlPlane) -> Memory:
     """Return the memory with the held machines: broken ones that are kept for their data or subscription.
 
@@ -76,14 +97,19 @@ def _is_hold(step: Act | Wait) -> bool:
 def _plan_steps(plane: ControlPlane, only: str = "", skipped: Collection[str] = ()) -> Iterator[Act | Wait]:
     if plane.observation.api is not Health.HEALTHY:
         return
-    pools = sorted({pool.name for pool in plane.observation.node_pools or () if not pool.deleting})
-    if ApiRead.NODE_POOLS in plane.observation.unreadable:
-        # Starting a machine or restarting its services does not need the pool's spec.
-        pools = sorted(plane.memory.pools or ())
-    breakers = _CircuitBreakers(plane, tuple(pools))
+    pools = _list_pools(plane)
+    breakers = _CircuitBreakers(plane, pools)
     for pool in pools:
         if only in ("", pool):
             yield from _PoolHealer(plane, pool, breakers).plan_steps(skipped)
+
+
+def _list_pools(plane: ControlPlane) -> tuple[str, ...]:
+    """Return the names of the pools whose machines are healed."""
+    if ApiRead.NODE_POOLS in plane.observation.unreadable:
+        # Starting a machine or restarting its services does not need the pool's spec.
+        return tuple(sorted(plane.memory.pools or ()))
+    return tuple(sorted({pool.name for pool in plane.observation.node_pools or () if not pool.deleting}))
 
 
 @dataclass(frozen=True)

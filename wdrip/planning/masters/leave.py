@@ -13,7 +13,7 @@ from wdrip.planning.facts.outdated_masters import list_failed_drains
 from wdrip.planning.facts.remediation import CONFIRM_AFTER
 from wdrip.planning.facts.topology import Master, instance_of
 from wdrip.planning.masters.backup_first import backup_first, is_dead
-from wdrip.planning.masters.held import SUBSCRIPTION, make_hold_tag
+from wdrip.planning.masters.held import NODE_LOST, SUBSCRIPTION, make_hold_tag
 
 MAX_LEADER_MOVES = 2
 """Attempts to move the leadership before the leader is removed anyway; etcd then elects another one. An
@@ -38,8 +38,9 @@ def plan_leave(plane: ControlPlane, leaving: Master, why: str, group: str = "") 
     data = plane.node_data(leaving.machine)
     title = ""
     # With `held_for`, DeleteMachine tags the machine as held instead of deleting it.
-    if data.volumes and not by_user and plane.why_data_held(leaving.machine):
-        target = target.model_copy(update={"held_for": make_hold_tag(data)})
+    has_lost_node = leaving.id in plane.memory.lost_nodes
+    if (data.volumes or has_lost_node) and not by_user and plane.why_data_held(leaving.machine):
+        target = target.model_copy(update={"held_for": NODE_LOST if has_lost_node else make_hold_tag(data)})
         title = f"Hold {leaving.id} for its local volumes"
     elif leaving.machine.subscribed_until:
         target = target.model_copy(update={"held_for": SUBSCRIPTION})

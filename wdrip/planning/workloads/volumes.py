@@ -142,6 +142,7 @@ def consent_command(node: str) -> str:
 def why_held(instance_id: str, node: str, data: NodeData, alternative: str = "") -> str:
     """Return why the machine must not be destroyed without consent; empty if it has no data.
 
+    node: empty if the cluster has lost the machine's Node, so that there is none to annotate.
     alternative: advice that keeps the data.
     """
     if data.volumes:
@@ -151,6 +152,8 @@ def why_held(instance_id: str, node: str, data: NodeData, alternative: str = "")
     else:
         return ""
     start = f"{instance_id} is held and still billed: "
+    if not node:
+        return f"{start}{cause}, and no Node; copy the data, and delete the machine in the ECS console"
     remedies = f"; to delete it, run `{consent_command(node)}`"
     if alternative:
         remedies = f"; {alternative}{remedies}"

@@ -64,7 +64,19 @@ subjects:
 YAML
 }
 
-[[ -z $WDRIP_FIRST_RANGE ]] || allow_nodes_to_see_nodes &
+# Nothing else writes the role, and no machine can join without it. But a user's policy must not stop a recovery.
+ensure_role() {
+    local output tries=0
+    until output=$(allow_nodes_to_see_nodes 2>&1); do
+        say "$output"
+        [[ $output != *webhook* && $output != *denied* ]] || return 0
+        ((++tries < 10)) || return 1
+        sleep 0.5
+    done
+}
+
+[[ -z $WDRIP_FIRST_RANGE ]] || ensure_role &
+role=$!
 changed=$(write_file /usr/local/lib/wdrip/pod-network 755 <<<"$WDRIP_PROGRAM"
     write_file /etc/systemd/system/wdrip-pod-network.service 644 <<<"$WDRIP_UNIT"
     printf 'WDRIP_NODE_NAME=%s\nWDRIP_POD_CIDR=%s\n' "$WDRIP_NODE_NAME" "$WDRIP_POD_CIDR" |
@@ -72,13 +84,10 @@ changed=$(write_file /usr/local/lib/wdrip/pod-network 755 <<<"$WDRIP_PROGRAM"
 [[ -z $changed ]] || systemctl stop wdrip-pod-network
 take_first_range
 start_service
-if ((WDRIP_SECONDS == 0)); then
-    wait
-    exit 0
-fi
+wait "$role" || fail 1 "cannot create the ClusterRole wdrip-pod-network and its binding"
+((WDRIP_SECONDS > 0)) || exit 0
 wait_until "$WDRIP_SECONDS" "the node to have its pod range, and the network to be written" has_network || {
     tail_unit wdrip-pod-network 20
     fail "$NOT_IN_TIME" "the node $WDRIP_NODE_NAME has no podCIDR; is the controller manager running?"
 }
-wait
 say "pods of $WDRIP_NODE_NAME get addresses from $range"

@@ -51,9 +51,9 @@ def simulate(script):
     return [later - earlier for earlier, later in pairwise(map(int, done.stdout.split()))]
 
 
-def waits(answers, size, seed=1):
+def waits(answers, size, seed=1, node="n0"):
     """Return the seconds after each list. answers: `+` for a list that succeeds, `-` for one that fails."""
-    return simulate(f"answers={answers}. size={size} seed={seed}\n{_SIMULATION}")
+    return simulate(f"answers={answers}. size={size} seed={seed} WDRIP_NODE_NAME={node}\n{_SIMULATION}")
 
 
 @pytest.mark.parametrize("outcome", [0, 142], ids=["events never stop", "no event arrives"])
@@ -66,6 +66,10 @@ def test_the_nodes_of_a_large_cluster_do_not_list_in_step():
     assert all(5 <= wait <= 25 for wait in first)
     assert all(600 <= wait < 1200 for wait in second)
     assert min(len(set(first)), len(set(second))) > 3
+
+
+def test_a_node_without_its_range_lists_again_after_a_second():
+    assert waits("+", 1000, node="new") == [1]
 
 
 def test_failed_lists_back_off_while_the_watch_works():

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.world.adversarial.history import POOL, Stage, Workers
+from tests.world.adversarial.history import POOL, Breaks, Part, Stage, Workers
 from tests.world.adversarial.loop import Mishap
 from tests.world.adversarial.neighbours.history import KubeadmConfigDamaged, ListFails, SharedStage
 from tests.world.adversarial.neighbours.pods import Storage, Workload
@@ -79,3 +79,13 @@ def test_a_defragmentation_that_keeps_failing_stalls_although_nothing_waits_for_
         assert (exit_code(stage), StepKind.DEFRAGMENT.value in text, "it broke" in text) == (1, True, True)
     run(stage, 16)
     assert exit_code(stage) == 0
+
+
+def test_holding_a_broken_outdated_machine_is_no_progress():
+    with WorkloadStage(1, 1, workloads=(Workload("db", POOL, 1, storage=Storage.LOCAL),)) as stage:
+        stage.cluster.in_stock = False
+        stage.happen([EditsPool(0), Breaks(60, 1, StepKind.DELETE_MACHINE, Part.KUBELET)])
+        stage.run(20 * MINUTE)
+        (held,) = stage.loop.memory.held
+        since = stage.loop.memory.shortfalls[f"nodepool/{POOL}"].since
+        assert since < stage.loop.memory.last(held, StepKind.REBOOT).finished

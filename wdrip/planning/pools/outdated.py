@@ -127,7 +127,7 @@ def count_outdated(record: ClusterRecord, memory: Memory, pool: StoredObject) ->
 
 def find_rollout(plane: ControlPlane, pool: NodePoolState) -> Rollout:
     """Return the state of the pool's rollout. Requires an observation whose Nodes could be read."""
-    due = [machine for machine in _find_due(plane, pool) if machine.instance_id not in plane.memory.held]
+    due = [machine for machine in find_due(plane, pool) if machine.instance_id not in plane.memory.held]
     awaits_replacements = _lacks_last_machine(plane, pool)
     if not due and not awaits_replacements:
         return Rollout()
@@ -224,7 +224,7 @@ def why_no_spec_tag(pool: NodePoolState) -> Finding | None:
     return Finding(problem, f"remove {count - MAX_TAGS_BESIDE_SPEC}", field="spec.infra.tags")
 
 
-def _find_due(plane: ControlPlane, pool: NodePoolState) -> list[MachineState]:
+def find_due(plane: ControlPlane, pool: NodePoolState) -> list[MachineState]:
     """Return the outdated machines that the pool's rollout should replace."""
     record, specs = plane.record, plane.specs
     if record is None or specs is None or pool.deleting:

@@ -36,7 +36,7 @@ from wdrip.planning.pools.autoscaler.startup import StuckNode, find_stuck_node, 
 from wdrip.planning.pools.backoff import why_unavailable, why_zone_is_unavailable
 from wdrip.planning.pools.disk_zones import is_waiting
 from wdrip.planning.pools.machines import PoolMachines, classify_machines
-from wdrip.planning.pools.outdated import find_rollout
+from wdrip.planning.pools.outdated import find_due
 from wdrip.planning.pools.reclaims import list_unhandled
 from wdrip.planning.pools.scale import plan_pool
 from wdrip.planning.pools.size import effective_size
@@ -257,7 +257,8 @@ class _Pool:
         outdated = self._list_outdated()
         stage = plane.record.change.position if plane.record and plane.record.change else ""
         needs_user = isinstance(decision, Wait) and decision.reason_code in NEEDS_USER
-        is_replacing = not outdated and not needs_user and self._only_replaces(size, usable, active)
+        is_up_to_date = outdated <= set(plane.memory.held)
+        is_replacing = is_up_to_date and not needs_user and self._only_replaces(size, usable, active)
         return Gap(
             NODE_POOL + pool.name,
             decision,
@@ -273,11 +274,12 @@ class _Pool:
         """Return the machines that differ from new ones.
 
         A refused spec does not count: no machine can have it, so each lost machine would look like progress.
+        A held machine does count, because holding it is no progress either.
         """
         plane = self.plane
         memory = (plane.memory.pools or {}).get(self.pool.name, PoolMemory())
         pool = for_new_machines(self.pool, memory, plane.config)
-        return {machine.instance_id for machine in find_rollout(plane, pool).due} if pool else set()
+        return {machine.instance_id for machine in find_due(plane, pool)} if pool else set()
 
     def _wait_if_blind(self) -> Wait | None:
         """Return a wait if a failed read hides which machines the pool's pods need."""

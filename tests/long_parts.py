@@ -79,7 +79,11 @@ PARTS = {
         (NEWEST_VERSION,),
     ),
     "masters": Part("1, 3, 5, 3 and 1 masters", 20, _e2e("masters")),
-    "faults": Part("slow or full disks, packet loss, reboot loops", 25, _e2e("machine_faults")),
+    "faults": Part(
+        "slow or full disks, packet loss, reboot loops",
+        25,
+        ("tests/localcloud/machines/test_real_machines.py", *_e2e("machine_faults")),
+    ),
     "power-cuts": Part("the power fails during and after each step", 10, _e2e("power_cuts"), _BOTH),
     "overload": Part("a master that lacks CPU, and a larger one", 30, _e2e("overload")),
     "greedy-pod": Part("a pod takes all the memory of a master", 10, _e2e("greedy_pod"), _BOTH),

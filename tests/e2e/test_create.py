@@ -156,6 +156,7 @@ def test_create_ended_when_a_name_resolved_through_a_service(stack: Stack, creat
     assert look_at_addons(stack).ok
 
 
+@pytest.mark.long
 def test_a_kube_proxy_that_crashes_is_named_with_its_last_line(
     stack: Stack, created: tuple[Path, str]
 ) -> None:
@@ -221,6 +222,7 @@ def test_its_certificates_are_renewed_on_request(stack: Stack, created: tuple[Pa
     cluster.await_healthy(1)
 
 
+@pytest.mark.long
 def test_it_is_recovered_from_a_backup(stack: Stack, created: tuple[Path, str]) -> None:
     lose_and_recover(LiveCluster(stack, created[0], NAME))
 

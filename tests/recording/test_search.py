@@ -21,7 +21,10 @@ ROUNDS = 4
         pytest.param(1, ["hand_over", "write_large_values"], id="handover"),
         pytest.param(2, ["back_up", "force_older_data", "back_up"], id="fork"),
         pytest.param(
-            3, ["break_worker_clock", "back_up", "cut_off", "break_master_clock", "recover"], id="clock"
+            3,
+            ["break_worker_clock", "back_up", "cut_off", "break_master_clock", "recover"],
+            id="clock",
+            marks=pytest.mark.long,
         ),
     ],
 )

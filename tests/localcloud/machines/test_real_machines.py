@@ -134,6 +134,7 @@ def test_disk_and_user_data_through_power_and_replacement(
     place.delete(instance_id)
 
 
+@pytest.mark.long
 def test_hung_machine_does_not_respond_until_a_forced_reboot(
     place: StackContext, network: dict[str, Any]
 ) -> None:

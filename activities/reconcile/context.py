@@ -36,7 +36,8 @@ from wdrip.planning.facts.credentials import forget_denied_attempts
 from wdrip.planning.facts.symptoms import refresh_memory, retain_workers
 from wdrip.planning.facts.system_events import cloud_blockers
 from wdrip.planning.gates.pause import pause_blockers, record_pauses
-from wdrip.planning.healing.workers import record_held, record_lost_nodes
+from wdrip.planning.healing.lost_nodes import record_lost_nodes
+from wdrip.planning.healing.workers import record_held
 from wdrip.planning.pools.autoscaler.plan import record_scaling
 from wdrip.planning.rotation.dependents import rotation_blockers, update_dependents
 

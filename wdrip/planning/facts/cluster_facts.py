@@ -189,6 +189,11 @@ class ClusterFacts:
         """True if the machine has a subscription or local volumes. Unreadable volumes do not count."""
         return bool(machine.subscribed_until or self.node_data(machine).volumes)
 
+    def may_have_data(self, machine: MachineState) -> bool:
+        """True if the machine has local volumes, or if wdrip cannot tell. Consent is not considered."""
+        data = self.node_data(machine)
+        return bool(data.volumes or data.unknown) or self._failed_rejoin_with_data(machine)
+
     def why_data_held(self, machine: MachineState, *, planned: bool = False) -> str:
         """Return why local volumes keep wdrip from destroying the machine; empty if it may be destroyed.
 

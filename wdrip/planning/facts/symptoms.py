@@ -98,7 +98,7 @@ def refresh_memory(
         update={
             "machines": machines,
             "joined": joined,
-            "lost_nodes": _update_lost_nodes(memory, observation),
+            "lost_nodes": _update_lost_nodes(memory, observation, joined),
             "mounted_claims": _update_mounted_claims(memory, observation, machines),
             "masters_scaled_from": _update_scaled_from(memory, observation),
             "masters_reached": _update_masters_reached(memory, observation),
@@ -232,14 +232,18 @@ def _update_failed_rejoins(memory: Memory, machines: Mapping[str, KnownMachine])
     return tuple(instance for instance in failed if instance in machines and machines[instance].data_disks)
 
 
-def _update_lost_nodes(memory: Memory, observation: ClusterObservation) -> tuple[str, ...]:
-    """Return the existing machines that still have no Node after wdrip has deleted it or found it lost."""
+def _update_lost_nodes(
+    memory: Memory, observation: ClusterObservation, joined: Sequence[str]
+) -> tuple[str, ...]:
+    """Return the existing machines that have no Node, although no user is known to have deleted it."""
+    # If a machine is only assumed to have joined, nobody has seen what became of its Node.
+    lost = {*memory.lost_nodes, *(set(joined) - set(memory.joined))}
     if observation.nodes is None:
-        return memory.lost_nodes
+        return tuple(sorted(lost))
     nodes = nodes_by_name(observation)
-    nodeless = (machine.instance_id for machine in observation.machines if machine.node_name not in nodes)
-    lost = (id_ for id_ in nodeless if id_ in memory.lost_nodes or memory.last(id_, StepKind.DELETE_NODE))
-    return tuple(sorted(lost))
+    nodeless = [machine.instance_id for machine in observation.machines if machine.node_name not in nodes]
+    nodeless += [machine.instance_id for machine in observation.retired if machine.node_name not in nodes]
+    return tuple(sorted(id_ for id_ in nodeless if id_ in lost or memory.last(id_, StepKind.DELETE_NODE)))
 
 
 def _members_read(memory: Memory, observation: ClusterObservation) -> datetime | None:
@@ -279,7 +283,7 @@ def retain_workers(memory: Memory) -> Memory:
     """Return only the worker nodes' part of the memory, which stays valid after a recovery in place.
 
     Worker nodes keep running while etcd is restored, so they still count as joined even if the backup lacks
-    their Nodes.
+    their Nodes. Each Node counts as lost until it is observed, because its absence is no user's consent.
     """
     last_observed = max((known.seen for known in memory.machines.values()), default=None)
     workers = {
@@ -298,6 +302,7 @@ def retain_workers(memory: Memory) -> Memory:
     return Memory(
         machines=workers,
         joined=joined,
+        lost_nodes=joined,
         pools=pools or None,
         held=memory.held,
         failed_rejoins=memory.failed_rejoins,

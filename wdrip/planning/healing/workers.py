@@ -49,25 +49,9 @@ def heal_pool(plane: ControlPlane, pool: str) -> Decision:
     return first_of(guard_step(plane, step) for step in steps if not _is_hold(step))
 
 
-def record_lost_nodes(plane: ControlPlane) -> Memory:
-    """Return the memory with the masters and worker nodes that have lost their Nodes together.
-
-    The loss of such a Node is no consent to delete local volumes, even after the circuit breaker has closed.
-    Call this after `refresh_memory`.
-    """
-    memory, machines = plane.memory, plane.observation.machines
-    missing = [
-        machine
-        for machine in machines
-        if plane.since(symptoms.NODE_MISSING, machine.instance_id)
-        and not plane.was_broken_before_node_loss(machine.instance_id)
-    ]
-    if not missing:
-        return memory
-    pools = _CircuitBreakers(plane, _list_pools(plane)).node_missing
-    tripped = {*pools, ""} if plane.has_lost_master_nodes else set(pools)
-    lost = (machine.instance_id for machine in missing if machine.node_pool in tripped)
-    return memory.model_copy(update={"lost_nodes": tuple(sorted({*memory.lost_nodes, *lost}))})
+def list_pools_without_nodes(plane: ControlPlane) -> Collection[str]:
+    """Return the pools whose circuit breaker is tripped by missing Nodes."""
+    return _CircuitBreakers(plane, _list_pools(plane)).node_missing.keys()
 
 
 def record_held(plane: ControlPlane) -> Memory:
@@ -236,7 +220,8 @@ class _PoolHealer:
             return Wait(message=f"{subject} is stopped", until=since + CONFIRM_AFTER)
         if self.plane.has_given_up(subject, StepKind.START_MACHINE):
             tripped = self.plane.disrupted_zones.get(machine.zone_id) or self.breakers.stopped.get(self.name)
-            if tripped and subject in self.plane.memory.joined and not self.plane.was_node_deleted(machine):
+            has_no_node = self.plane.was_node_deleted(machine) or subject in self.plane.memory.lost_nodes
+            if tripped and subject in self.plane.memory.joined and not has_no_node:
                 return self._wait_for_breaker(tripped)
             return self._replace(machine, None, f"{subject} does not start")
         return self._act_with_backoff(machine, StepKind.START_MACHINE, f"{subject} was stopped")

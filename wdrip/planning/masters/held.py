@@ -89,6 +89,14 @@ def _plan_release(plane: ControlPlane, machine: RetiredMachine) -> Act | Wait:
         return _notice(instance_id, why)
     if node is not None and node.paused:
         return wait_for_annotation(f"the deletion of the former master {instance_id} is held")
+    target = Target(instance_id=instance_id, node_name=machine.node_name)
+    # wdrip itself deletes a Node if ECS does not list its machine for a while.
+    is_lost = instance_id in plane.memory.lost_nodes or plane.memory.last(instance_id, StepKind.DELETE_NODE)
+    if is_lost and not machine.has_node:
+        # Without a user's order, the step tags the machine as NODE_LOST instead of deleting it.
+        reason = f"the cluster has lost the Node of the former master {instance_id}"
+        title = f"Hold {instance_id} for its local volumes"
+        return Act(step=StepKind.DELETE_MACHINE, target=target, reason=reason, title=title)
     if not machine.has_node:
         cause = "its Node was deleted"
     elif node is not None and node.delete_local_volumes:
@@ -97,12 +105,10 @@ def _plan_release(plane: ControlPlane, machine: RetiredMachine) -> Act | Wait:
         cause = "it has no subscription any more"
     else:
         cause = "it has no local volumes"
-    # A user who deletes the Node consents to the loss of its data. But wdrip also deletes a Node, if ECS does
-    # not list its machine for a while, and that is no consent.
-    user_consented = not machine.has_node and plane.memory.last(instance_id, StepKind.DELETE_NODE) is None
     return Act(
         step=StepKind.DELETE_MACHINE,
-        target=Target(instance_id=instance_id, node_name=machine.node_name, ordered=user_consented),
+        # A user who deletes the Node consents to the loss of its data.
+        target=target.model_copy(update={"ordered": not machine.has_node}),
         reason=f"the former master {instance_id} is no longer held: {cause}",
     )
 

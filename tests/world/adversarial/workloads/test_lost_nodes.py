@@ -49,7 +49,14 @@ def draw_history(random: Random) -> History:
     pick, pool = random.choice, random.choice(["", POOL])
     group = range(1, 4) if pool else range(3)
     lost = random.sample(group, pick([2, 2, 3]))
-    events = [happens.Breaks(0, which, pick(_REMEDIES), happens.Part.KUBELET) for which in lost]
+    events = []
+    if pick([False, True]):
+        # A restart has repaired this machine, or is about to.
+        events.append(happens.Breaks(0, pick(lost), StepKind.RESTART_SERVICES, happens.Part.KUBELET))
+    after = pick([200, 600]) if events else 0
+    first = happens.Breaks(after, lost[0], pick(_REMEDIES), happens.Part.KUBELET)
+    events.append(pick([first, first, happens.Stops(after, lost[0])]))
+    events += [happens.Breaks(0, which, pick(_REMEDIES), happens.Part.KUBELET) for which in lost[1:]]
     events += [happens.NodeDeleted(0, which) for which in lost]
     for _ in range(random.randint(1, 2)):
         after, which = pick([60, 400, 1500, 4000]), pick(group)

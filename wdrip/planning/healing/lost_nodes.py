@@ -1,0 +1,58 @@
+"""Telling Nodes that have disappeared together, as after a restore of etcd, from those that a user deleted.
+
+The loss of such a Node is no consent to delete local volumes, even after the circuit breaker has closed.
+"""
+
+from collections.abc import Sequence
+
+from wdrip.models.observation.cluster import MachineState
+from wdrip.models.reconcile.memory import Memory
+from wdrip.planning.facts.circuit_breakers import is_tripped
+from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.healing.workers import list_pools_without_nodes
+
+_MASTERS = ""
+"""A master's `node_pool`."""
+
+
+def record_lost_nodes(plane: ControlPlane) -> Memory:
+    """Return the memory with the machines that lost their Nodes together. Call it after `refresh_memory`."""
+    memory, observation = plane.memory, plane.observation
+    missing = [machine for machine in observation.machines if _lacks_node(plane, machine)]
+    if not missing:
+        return memory
+    groups = _find_affected_groups(plane)
+    lost = [
+        machine.instance_id
+        for machine in missing
+        if machine.node_pool in groups
+        # A user has probably deleted the Node of a broken machine, but that guess must not cost any data.
+        and (plane.may_have_data(machine) or not plane.was_broken_before_node_loss(machine.instance_id))
+    ]
+    if groups or all(master.machine in missing for master in plane.masters):
+        lost += [
+            machine.instance_id for machine in observation.retired if machine.node_name not in plane.nodes
+        ]
+    return memory.model_copy(update={"lost_nodes": tuple(sorted({*memory.lost_nodes, *lost}))})
+
+
+def _lacks_node(plane: ControlPlane, machine: MachineState) -> bool:
+    is_absent = plane.nodes_readable and machine.node_name not in plane.nodes
+    return is_absent and machine.instance_id in plane.memory.joined
+
+
+def _find_affected_groups(plane: ControlPlane) -> set[str]:
+    """Return the pools, and `_MASTERS`, that lack so many Nodes that a user is unlikely to be the cause."""
+
+    def lacks_many(machines: Sequence[MachineState]) -> bool:
+        # Unlike in a circuit breaker, stopped machines and those in a disrupted zone count too.
+        counted = [machine for machine in machines if machine.instance_id not in plane.memory.held]
+        return is_tripped(sum(_lacks_node(plane, machine) for machine in counted), len(counted))
+
+    pools = plane.machines_by_pool
+    is_cluster_wide = lacks_many([machine for machines in pools.values() for machine in machines])
+    groups = {pool for pool, machines in pools.items() if is_cluster_wide or lacks_many(machines)}
+    groups.update(list_pools_without_nodes(plane))
+    if plane.has_lost_master_nodes or lacks_many([master.machine for master in plane.masters]):
+        groups.add(_MASTERS)
+    return groups

@@ -48,6 +48,7 @@ class _Approach:
     """No observation can have shown a smaller distance: it counts each new machine as working."""
     reached: dict[int, datetime] = field(default_factory=dict)
     """When each distance below the first may have been observed for the first time."""
+    most_outdated: int = 0
 
 
 @dataclass
@@ -234,6 +235,11 @@ class StallJudge:
             least, most = _bound_distance(hosts, size, outdated, judge.is_sound)
             goal = size, judge.pool_template(group)
             approach = self._approaches.setdefault((group, goal), _Approach(least))
+            old = [host for host in hosts if host.id in outdated]
+            approach.most_outdated = max(approach.most_outdated, len(old))
+            # An outdated machine that is gone is progress only once it has a replacement.
+            missing = size - sum(judge.is_sound(host) for host in hosts if host not in old)
+            most += max(0, min(approach.most_outdated, missing) - len(old))
             if self._goals.get(group) != goal:
                 # An edit is no progress, even if it returns to an earlier state.
                 self._goals[group], approach.floor = goal, min(approach.floor, least)

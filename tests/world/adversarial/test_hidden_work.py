@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.world.adversarial.history import POOL, Breaks, Part, Stage, Workers
+from tests.world.adversarial.history import POOL, Breaks, Part, Released, Stage, Workers
 from tests.world.adversarial.loop import Mishap
 from tests.world.adversarial.neighbours.history import KubeadmConfigDamaged, ListFails, SharedStage
 from tests.world.adversarial.neighbours.pods import Storage, Workload
@@ -89,3 +89,16 @@ def test_holding_a_broken_outdated_machine_is_no_progress():
         (held,) = stage.loop.memory.held
         since = stage.loop.memory.shortfalls[f"nodepool/{POOL}"].since
         assert since < stage.loop.memory.last(held, StepKind.REBOOT).finished
+
+
+def test_losing_outdated_machines_is_no_progress():
+    with WorkloadStage(1, 3) as stage:
+        stage.cluster.in_stock = False
+        stage.happen([EditsPool(0)])
+        stage.run(5 * MINUTE)
+        since = stage.loop.memory.shortfalls[f"nodepool/{POOL}"].since
+        for _ in range(3):
+            stage.happen([Released(0, 1)])
+            stage.run(12 * MINUTE)
+        assert stage.loop.memory.shortfalls[f"nodepool/{POOL}"].since == since
+        assert (stage.cluster.workers(POOL), exit_code(stage)) == ([], 1)

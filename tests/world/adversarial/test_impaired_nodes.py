@@ -78,7 +78,7 @@ def test_a_startup_taint_that_stays_on_a_node_of_a_fixed_pool_is_reported():
         assert (exit_code(stage), CILIUM.key in text, "repair the controller" in text) == (1, True, True)
 
 
-@pytest.mark.parametrize(("clock", "condition"), [(10, 10), (0, 480)], ids=["is ahead", "was ahead"])
+@pytest.mark.parametrize(("clock", "condition"), [(10, 10), (0, 20), (0, 35), (0, 480)])
 def test_pressure_is_reported_in_time_whatever_the_nodes_clock(clock, condition):
     with SharedStage(1, 1) as stage:
         (host,) = stage.cluster.workers(POOL)
@@ -86,4 +86,6 @@ def test_pressure_is_reported_in_time_whatever_the_nodes_clock(clock, condition)
         since = stage.cluster.now() + condition * MINUTE
         stage.cluster.nodes[host.node_name].pressure = {"DiskPressure": since}
         stage.run(33 * MINUTE)
+        assert exit_code(stage) == 1
+        stage.run(10 * MINUTE)
         assert exit_code(stage) == 1

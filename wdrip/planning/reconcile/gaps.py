@@ -5,11 +5,12 @@ that are Ready but reject pods are a part of their own, so that a pool's progres
 """
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime
 from functools import cached_property
 
 from wdrip.models.api.conditions import NEEDS_USER, Reason
+from wdrip.models.api.node_pool import Strategy
 from wdrip.models.base.refusal import describe_failure
 from wdrip.models.observation.cluster import ApiRead, MachineState, NodePoolState, NodeState, Observed
 from wdrip.models.observation.workload import NodeCapacity, PoolObservation, ScalingDecision
@@ -79,6 +80,8 @@ class Gap:
     """The machines that need no replacement, whether they work or not."""
     leftover: int = 0
     """Everything else that must go, such as outdated machines."""
+    max_unavailable: int = 0
+    """How many outdated machines may go before they have a replacement."""
     is_measured: bool = True
     """False if the counts could not be read."""
     replaced: datetime | None = None
@@ -91,6 +94,11 @@ class Gap:
     def distance_to(self, size: int) -> int:
         """Count the changes that are left to reach that size. A launch counts once its machine works."""
         return max(size - self.good, 0) + max(self.staying - size, 0) + self.leftover
+
+    def with_lost_machines(self, leftover_before: int) -> "Gap":
+        """Keep counting the outdated machines that have gone without a replacement: a loss is no progress."""
+        unreplaced = min(leftover_before, self.size - self.good - self.max_unavailable)
+        return replace(self, leftover=max(self.leftover, unreplaced))
 
 
 def _look_past_pause(decision: Decision, other: Decision) -> Decision:
@@ -106,8 +114,14 @@ def find_gaps(plane: ControlPlane, observed: Observed, plan: Plan) -> list[Gap]:
 def _measure_impaired(plane: ControlPlane) -> Iterator[Gap]:
     if nodes := list_impaired(plane):
         wait, oldest = Wait(message=describe_impairment(nodes)), nodes[0]
-        onset = find_onset(oldest, plane.at)
-        yield Gap(IMPAIRED_NODES, wait, replaced=onset, remedy=advise_on_impairment(oldest))
+        remedy, before = advise_on_impairment(oldest), plane.memory.shortfalls.get(IMPAIRED_NODES)
+        impairments = [f"{node.name} {node.impaired_since}" for node in nodes]
+        if before is not None and before.spec in impairments:
+            # The impairment that is being timed still lasts, whatever date its Node's clock has given it.
+            yield Gap(IMPAIRED_NODES, wait, spec=before.spec, remedy=remedy)
+        else:
+            onset = find_onset(oldest, plane.at)
+            yield Gap(IMPAIRED_NODES, wait, spec=impairments[0], replaced=onset, remedy=remedy)
     elif not plane.nodes_readable and IMPAIRED_NODES in plane.memory.shortfalls:
         wait = Wait(message="a Node rejected pods when wdrip could last read the Nodes")
         yield Gap(IMPAIRED_NODES, wait, is_measured=False, remedy="check it once the Nodes can be listed")
@@ -267,6 +281,7 @@ class _Pool:
             good=sum(machine.instance_id not in outdated for machine in usable),
             staying=sum(machine.instance_id not in outdated for machine in active),
             leftover=len(outdated),
+            max_unavailable=(pool.spec.strategy or Strategy()).limits(size)[1],
             replaced=_find_last_replacement(plane, usable) if is_replacing else None,
         )
 

@@ -94,10 +94,11 @@ def _note_completion(before: Shortfall, now: datetime) -> Shortfall:
 
 def _update(before: Shortfall | None, gap: Gap, now: datetime) -> Shortfall:
     """Return the shortfall after this observation. An edit of the declared state is no progress by itself."""
+    if before is not None and gap.spec == before.spec:
+        gap = gap.with_lost_machines(before.leftover)
     distance = gap.distance_to(gap.size)
-    current = Shortfall(
-        since=now, size=gap.size, spec=gap.spec, distance=distance if gap.is_measured else None
-    )
+    measured = distance if gap.is_measured else None
+    current = Shortfall(since=now, size=gap.size, spec=gap.spec, distance=measured, leftover=gap.leftover)
     if before is None or before.since > now + STALLED_AFTER:  # Such a time came from a wrong clock.
         return current
     if not gap.is_measured:

@@ -18,10 +18,9 @@ def test_the_removal_of_a_master_is_progress_in_a_new_stage_only_if_the_stage_ha
     outdated, since
 ):
     def measure(staying, leftover):
-        return Gap(
-            MASTER_SET, Wait(message="waits"), size=1, spec="stage", staying=staying, leftover=leftover
-        )
+        wait = Wait(message="waits")
+        return Gap(MASTER_SET, wait, size=1, spec="stage", good=1, staying=staying, leftover=leftover)
 
-    shortfall = Shortfall(since=BEGIN, size=1, spec="", distance=1)
+    shortfall = Shortfall(since=BEGIN, size=1, spec="", distance=0)
     shortfall = _update(shortfall, measure(2 - outdated, outdated), LATER)
     assert _update(shortfall, measure(1, 0), LATER).since == since

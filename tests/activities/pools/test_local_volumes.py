@@ -69,7 +69,8 @@ def test_second_replica_keeps_its_volume_until_the_first_is_ready_again(cluster,
         for pool in pools:
             cluster.apply(size, pool, id=edit, **spec)
         cluster.run(14)
-        assert cluster.nodes() & set(old) == set(old[1:])
+        # Pools launch in parallel, so the first machine may belong to any of them.
+        assert len(set(old) - cluster.nodes()) == 1
 
 
 def test_ignored_preflight_takes_one_replica_at_a_time_if_the_pool_replicates(cluster):

@@ -342,7 +342,7 @@ class Memory(WorkflowState):
     )
     """The claims of each Node's `LocalVolume.by_mount` volumes, whose data outlasts the pod."""
     lost_nodes: tuple[str, ...] = Field((), exclude_if=lambda lost: not lost)
-    """Instance ids of existing machines without a Node that no user is known to have deleted: wdrip deleted
+    """Instance ids of known machines without a Node that no user is known to have deleted: wdrip deleted
     it because the machine seemed gone, it disappeared together with many others, or a backup lacked it."""
     resumed: dict[str, AwareDatetime] = Field(default_factory=dict)
     """When pauses ended within the last hour, by instance id; the cluster's has the empty key."""

@@ -235,15 +235,18 @@ def _update_failed_rejoins(memory: Memory, machines: Mapping[str, KnownMachine])
 def _update_lost_nodes(
     memory: Memory, observation: ClusterObservation, joined: Sequence[str]
 ) -> tuple[str, ...]:
-    """Return the existing machines that have no Node, although no user is known to have deleted it."""
+    """Return the known machines that have no Node, although no user is known to have deleted it."""
     # If a machine is only assumed to have joined, nobody has seen what became of its Node.
     lost = {*memory.lost_nodes, *(set(joined) - set(memory.joined))}
     if observation.nodes is None:
         return tuple(sorted(lost))
     nodes = nodes_by_name(observation)
-    nodeless = [machine.instance_id for machine in observation.machines if machine.node_name not in nodes]
-    nodeless += [machine.instance_id for machine in observation.retired if machine.node_name not in nodes]
-    return tuple(sorted(id_ for id_ in nodeless if id_ in lost or memory.last(id_, StepKind.DELETE_NODE)))
+    listed = {one.instance_id: one.node_name for one in observation.machines}
+    listed |= {one.instance_id: one.node_name for one in observation.retired}
+    nodeless = (instance for instance, node_name in listed.items() if node_name not in nodes)
+    still_lost = {id_ for id_ in nodeless if id_ in lost or memory.last(id_, StepKind.DELETE_NODE)}
+    # ECS may have omitted a machine from its list by mistake.
+    return tuple(sorted(still_lost | (lost.intersection(joined) - listed.keys())))
 
 
 def _members_read(memory: Memory, observation: ClusterObservation) -> datetime | None:

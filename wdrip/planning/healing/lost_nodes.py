@@ -46,8 +46,15 @@ def _find_affected_groups(plane: ControlPlane) -> set[str]:
 
     def lacks_many(machines: Sequence[MachineState]) -> bool:
         # Unlike in a circuit breaker, stopped machines and those in a disrupted zone count too.
-        counted = [machine for machine in machines if machine.instance_id not in plane.memory.held]
-        return is_tripped(sum(_lacks_node(plane, machine) for machine in counted), len(counted))
+        ids = {machine.instance_id for machine in machines}
+        missing = {machine.instance_id for machine in machines if _lacks_node(plane, machine)}
+        held = ids.intersection(plane.memory.held)
+        if not missing - held:
+            # Users may delete the Nodes of any number of held machines.
+            return False
+        # A held machine that lost its Node long ago says nothing about this loss.
+        recent = missing - held.intersection(plane.memory.lost_nodes)
+        return is_tripped(len(missing - held), len(ids - held)) or is_tripped(len(recent), len(ids))
 
     pools = plane.machines_by_pool
     is_cluster_wide = lacks_many([machine for machines in pools.values() for machine in machines])

@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass
-from datetime import timedelta
+from datetime import datetime, timedelta
 from functools import cached_property
 
 from wdrip import names
@@ -220,8 +220,10 @@ class _PoolHealer:
             return Wait(message=f"{subject} is stopped", until=since + CONFIRM_AFTER)
         if self.plane.has_given_up(subject, StepKind.START_MACHINE):
             tripped = self.plane.disrupted_zones.get(machine.zone_id) or self.breakers.stopped.get(self.name)
-            has_no_node = self.plane.was_node_deleted(machine) or subject in self.plane.memory.lost_nodes
-            if tripped and subject in self.plane.memory.joined and not has_no_node:
+            # No user can delete a Node that is lost, and a hold destroys nothing.
+            will_be_held = subject in self.plane.memory.lost_nodes and self.plane.why_held(machine)
+            is_exempt = will_be_held or self.plane.was_node_deleted(machine)
+            if tripped and subject in self.plane.memory.joined and not is_exempt:
                 return self._wait_for_breaker(tripped)
             return self._replace(machine, None, f"{subject} does not start")
         return self._act_with_backoff(machine, StepKind.START_MACHINE, f"{subject} was stopped")
@@ -242,19 +244,21 @@ class _PoolHealer:
                 return self._act(StepKind.RESTART_SERVICES, machine, f"{subject} has no Node; {tripped}")
             return self._wait_for_breaker(tripped)
         message = f"the Node of {subject} was deleted"
-        return self._register_again(machine) or self._replace(machine, None, message)
+        return self._register_again(machine, since) or self._replace(machine, None, message)
 
-    def _register_again(self, machine: MachineState) -> Act | Wait | None:
-        """Restart the kubelet if wdrip, not a user, deleted the Node because the machine seemed gone."""
+    def _register_again(self, machine: MachineState, since: datetime) -> Act | Wait | None:
+        """Restart the kubelet if no user deleted the Node, which has been missing since that time."""
         subject = machine.instance_id
         deletion = self.plane.memory.last(subject, StepKind.DELETE_NODE)
-        if deletion is None or deletion.finished < self.plane.at - RECENT:
+        if deletion is not None and deletion.finished >= self.plane.at - RECENT:
+            since, reason = deletion.finished, f"{subject} exists again, but its Node does not"
+        elif subject in self.plane.memory.lost_nodes:
+            reason = f"the cluster has lost the Node of {subject}"
+        else:
             return None
-        restarts = self.plane.memory.tried(subject, (StepKind.RESTART_SERVICES,), deletion.finished)
+        restarts = self.plane.memory.tried(subject, (StepKind.RESTART_SERVICES,), since)
         if not restarts:
-            return self._act(
-                StepKind.RESTART_SERVICES, machine, f"{subject} exists again, but its Node does not"
-            )
+            return self._act(StepKind.RESTART_SERVICES, machine, reason)
         until = restarts[-1].finished + GRACE_PERIODS[StepKind.RESTART_SERVICES]
         if self.plane.at >= until:
             return None

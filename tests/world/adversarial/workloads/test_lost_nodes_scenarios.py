@@ -8,6 +8,7 @@ from activities.reconcile.tasks import Forget
 from tests.world.adversarial.history import POOL, Breaks, NodeDeleted, Part, Stops
 from tests.world.adversarial.neighbours.pods import Storage, Workload
 from tests.world.adversarial.reports import MINUTE
+from tests.world.adversarial.sources import Lie, Source
 from tests.world.adversarial.workloads.history import WorkloadStage
 from wdrip.models.reconcile.step_kind import StepKind
 
@@ -97,3 +98,55 @@ def test_a_former_master_stays_held_if_its_node_disappears_with_those_of_the_mas
         stage.run(10 * MINUTE)
         assert (former.id in stage.cluster.hosts, len(stage.sound())) == (True, 3)
         assert "delete the machine in the ECS console" in repr(stage.loop.stalls.alerts.open)
+
+
+def test_the_circuit_breaker_protects_stopped_workers_that_have_lost_their_nodes():
+    with WorkloadStage(1, 3) as stage:
+        stage.loop.turn()
+        before = set(stage.cluster.hosts)
+        lose_nodes(stage, 1, 2, 3)
+        stage.run(2 * MINUTE)
+        stage.cluster.in_stock = False
+        stage.happen([Stops(0, one) for one in (1, 2, 3)])
+        stage.run(20 * MINUTE)
+        assert stage.cluster.hosts.keys() == before
+
+
+@pytest.mark.parametrize("size", [1, 3])
+def test_a_held_worker_keeps_its_data_if_its_node_disappears_with_another(size):
+    with start(POOL, size) as stage:
+        stage.happen([Breaks(0, 1, StepKind.DELETE_MACHINE, Part.KUBELET)])
+        stage.run(90 * MINUTE, until=lambda: stage.loop.memory.held and len(stage.sound(POOL)) == size)
+        (held,) = stage.loop.memory.held
+        stage.happen(
+            [Breaks(0, 2, StepKind.RESTART_SERVICES, Part.KUBELET), NodeDeleted(0, 1), NodeDeleted(0, 2)]
+        )
+        stage.run(10 * MINUTE)
+        assert (stage.loop.memory.held, len(stage.sound(POOL))) == ((held,), size)
+
+
+def test_a_lost_node_is_still_no_consent_after_ecs_has_omitted_its_machine(monkeypatch):
+    with start(POOL) as stage:
+        lose_nodes(stage, 1)
+        recover(stage, monkeypatch, Forget.MASTERS)
+        stage.run(10 * MINUTE)
+        (held,) = stage.loop.memory.held
+        for source in (Source.TAGS, Source.IDS):
+            stage.cluster.lie(source, Lie.LOSES, 3)
+        stage.loop.turn()
+        assert stage.loop.memory.machines[held].seen < max(
+            one.seen for one in stage.loop.memory.machines.values()
+        )
+        for source in (Source.TAGS, Source.IDS):
+            stage.cluster.tell_truth(source)
+        stage.run(10 * MINUTE)
+        assert stage.loop.memory.held == (held,)
+
+
+def test_a_worker_whose_node_was_lost_in_a_recovery_is_restarted_before_it_is_replaced(monkeypatch):
+    with start(POOL) as stage:
+        workers = stage.sound(POOL)
+        stage.happen([Breaks(0, 1, StepKind.RESTART_SERVICES, Part.KUBELET), NodeDeleted(0, 1)])
+        recover(stage, monkeypatch, Forget.MASTERS)
+        stage.run(10 * MINUTE)
+        assert stage.sound(POOL) == stage.cluster.workers(POOL) == workers

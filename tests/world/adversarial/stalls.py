@@ -38,6 +38,8 @@ class _Shortfall:
     """True if a failing list has hidden it from the start. A pool's time begins when the list works."""
     is_missed: bool = False
     """True if an outage has hidden it from the start. That is announced, and wdrip's time begins after it."""
+    closest_before: int = 0
+    """The distance that it improved on, if it began as progress."""
 
 
 @dataclass
@@ -106,12 +108,15 @@ class StallJudge:
             if known is not None and known.is_unseen and not self._hides_distance(group):
                 # Nobody saw how close the group was. The masters' time goes on, because wdrip asks etcd.
                 known.closest, known.is_unseen = max(known.closest, distance), False
-                known = None if group else known
+                # But progress that an outage has hidden counts when wdrip first sees it.
+                known = None if group or distance < known.closest_before else known
             if known is not None and {host.id for host in judge._group(group)} & (self._outdated - earlier):
                 # A change suspends a pool's own rollout, so the earlier distances left these machines out.
                 known.closest = max(known.closest, distance)
             has_moved = known is None or goal != known.goal or distance < known.closest
             self._short[group] = _Shortfall(goal, distance, now) if has_moved else before[group]
+            if has_moved and known is not None and goal == known.goal:
+                self._short[group].closest_before = known.closest
             if self._short[group].since is None:
                 # A better state that lasted only until the next fault was never observable.
                 self._short[group].closest = distance

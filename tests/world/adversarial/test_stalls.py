@@ -9,6 +9,7 @@ from tests.world.adversarial.billing.history import BillingStage, Reclaims, Spot
 from tests.world.adversarial.history import (
     BEGIN,
     POOL,
+    CutOff,
     Fails,
     Masters,
     NoStock,
@@ -464,3 +465,7 @@ def test_the_judge_objects_to_a_silent_stall(monkeypatch, silenced, rule) -> Non
     monkeypatch.setattr(silenced, lambda _memory: ())
     with pytest.raises(RuleBroken, match=rule):
         Stage(1, 0).play((NoStock(0, 3600), Workers(0, 3)))
+
+
+def test_progress_just_before_an_outage_counts_once_the_masters_can_be_observed_again():
+    Stage(3, 0).play((Masters(1500, 1), CutOff(60, 0, 2500)))

@@ -165,6 +165,24 @@ def test_the_advised_release_of_a_machine_without_a_node_deletes_only_the_data_t
     assert "delete the machine in the ECS console" in held.message
 
 
+@pytest.mark.parametrize("pool", ["", POOL], ids=["masters", "pool"])
+def test_deleting_a_held_machine_without_a_node_as_advised_ends_the_hold_and_nothing_else(start, pool):
+    stage = start(1, 3, on_workers=3) if pool else start(3, 0, on_masters=3)
+    lose_nodes(stage, 1, 2)
+    stage.judge.count_loss(stage._release_if_advised())
+    stage.run(30 * MINUTE)
+    (held,) = (event for event in stage.loop.stalls.events if event.reason == "MachineHeld")
+    before = list_data(stage)
+    stage.judge.count_loss(stage.cluster.hosts.pop(held.subject))
+    others = set(stage.cluster.hosts)
+    stage.run(15 * MINUTE)
+    (lost,) = (claim for machine, claim in before if machine not in stage.cluster.hosts)
+    # The volumes of a former master are located through its Node.
+    assert (lost if pool else "it may have local data") in held.message
+    assert (stage.cluster.hosts.keys(), len(stage.sound(pool))) == (others, 3)
+    assert [alert for alert in stage.loop.stalls.alerts.open if alert.problem.reason == "MachineHeld"] == []
+
+
 def test_a_node_that_was_lost_with_others_keeps_its_data_after_they_have_returned(start):
     stage = start(1, 3, on_workers=3)
     lose_nodes(stage, 1, 2)

@@ -14,6 +14,7 @@ from wdrip.models.observation.workload import PoolObservation
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import (
     RETENTION,
+    Attempt,
     CertificateEnd,
     KnownMachine,
     Memory,
@@ -89,7 +90,7 @@ def refresh_memory(
     pools: the observations of the pools that could be read, by name.
     setup_time: see `NodeSetup.extra_time`.
     """
-    memory = _drop_future_entries(memory, observation.at)
+    memory = _record_starts(_drop_future_entries(memory, observation.at), observation)
     machines = _update_machines(memory, observation)
     joined = _update_joined(memory, observation, machines, setup_time)
     first_seen = _update_first_seen(memory, observation, machines, joined)
@@ -280,6 +281,21 @@ def _drop_future_entries(memory: Memory, at: datetime) -> Memory:
     }
     has_future_entries = any(len(retained) < len(getattr(memory, name)) for name, retained in changes.items())
     return memory.model_copy(update=changes) if has_future_entries else memory
+
+
+def _record_starts(memory: Memory, observation: ClusterObservation) -> Memory:
+    """Record a successful start for each machine that is running although its last start failed.
+
+    Otherwise those failures would count against the machine when it stops again.
+    """
+    running = {machine.instance_id for machine in observation.machines if machine.status == "Running"}
+    last_starts = {one.subject: one for one in memory.attempts if one.step is StepKind.START_MACHINE}
+    for subject, last in last_starts.items():
+        if last.outcome is Outcome.FAILED and subject in running:
+            at = max(observation.at, last.finished)
+            start = Attempt(subject=subject, step=last.step, started=at, finished=at, outcome=Outcome.DONE)
+            memory = memory.record(start)
+    return memory
 
 
 def retain_workers(memory: Memory) -> Memory:

@@ -217,7 +217,8 @@ class StallJudge:
         is_refused = cluster.lies.get(Source.API, (None, 0))[0] is Lie.LOSES
         if group and (is_refused or not cluster.serves() or self.hides_demand(group)):
             return True
-        listed = cluster.frozen.get(Source.TAGS, ())
+        by_id = cluster.frozen[Source.IDS].found if Source.IDS in cluster.frozen else ()
+        listed = (*cluster.frozen.get(Source.TAGS, ()), *by_id)
         if any(one.node_pool == group and one.instance_id not in cluster.hosts for one in listed):
             return True
         is_unsure = cluster.is_silent(Source.IDS) or cluster.frozen.keys() & {Source.IDS, Source.TAGS}

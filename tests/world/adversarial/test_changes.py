@@ -20,6 +20,7 @@ from tests.world.adversarial.changes import (
 from tests.world.adversarial.history import POOL, Event
 from tests.world.adversarial.loop import Mishap
 from tests.world.adversarial.settings import AFTER, MACHINES, SEEDS, SOURCES, USERS, WHICH, WORKERS
+from tests.world.adversarial.sources import Lie, Source
 from wdrip.models.api.conditions import Reason
 from wdrip.models.change.change import ChangePhase
 from wdrip.models.reconcile.step_kind import StepKind
@@ -356,6 +357,10 @@ REQUESTS = [
     st.builds(LosesSpecTag, AFTER, WHICH),
 ]
 FAULTS = st.lists(st.one_of(*MACHINES, *USERS, *WORKERS, *SOURCES * 4, *REQUESTS * 2), min_size=1, max_size=5)
+
+
+def test_a_removal_that_ecs_shows_late_counts_as_progress_when_it_is_shown() -> None:
+    ChangeWorld(1, 1).play([EditsPool(0, 0, 0, False), happens.Fails(0, Source.IDS, Lie.LAGS, 1, 2500)])
 
 
 @pytest.mark.timeout(900)

@@ -259,7 +259,7 @@ class Loop:
             if mishap is Mishap.REPEATED and act.step is not StepKind.REBOOT:
                 self._pass_time(60)
                 failures = self.judge.carry_out(act, lambda: self._effects.of(act, token))
-        except PermanentError as error:
+        except (PermanentError, TemporaryError) as error:
             return make_failed_attempts(act, started, self._cluster.now(), str(error))
         if mishap is Mishap.BREAKS:
             return make_failed_attempts(act, started, self._cluster.now(), "it broke after its effect")

@@ -191,10 +191,12 @@ class StallJudge:
         self._forbid_false_stalls()
         self._note_progress(during_step=during_step)
         for group, shortfall in self._short.items():
-            is_hidden = is_blind or self._is_hidden(group)
+            # Only a restart of the paused master may end such an outage, which must still be announced.
+            waits_for_pause = not group and self._paused_masters and judge.cluster.is_silent(Source.API)
+            is_hidden = is_blind or waits_for_pause or self._is_hidden(group)
             # What a Temporal worker could not write to the bucket is lost with that worker.
             is_unsaved = judge._bucket_silent and judge._bucket_silent <= (shortfall.since or now)
-            if (is_hidden and shortfall.since is None) or (is_blind and is_unsaved):
+            if (is_hidden and shortfall.since is None) or (is_blind and is_unsaved) or waits_for_pause:
                 shortfall.is_missed = True
             elif shortfall.is_missed and not is_hidden:
                 shortfall.changed, shortfall.since, shortfall.is_missed = now, None, False

@@ -11,9 +11,12 @@ from tests.world.adversarial.history import (
     POOL,
     CutOff,
     Fails,
+    Hangs,
     Masters,
     NoStock,
     Paused,
+    PausesNode,
+    PoolDeleted,
     Released,
     Stage,
     Workers,
@@ -469,3 +472,13 @@ def test_the_judge_objects_to_a_silent_stall(monkeypatch, silenced, rule) -> Non
 
 def test_progress_just_before_an_outage_counts_once_the_masters_can_be_observed_again():
     Stage(3, 0).play((Masters(1500, 1), CutOff(60, 0, 2500)))
+
+
+def test_the_masters_time_starts_again_after_an_outage_that_waited_for_a_paused_master():
+    stage = Stage(3, 3)
+    PausesNode(0, 1, 4000, False).happen(stage)
+    stage.play((Hangs(0, 0), Fails(0, Source.API, Lie.SILENT, 1, 2500)))
+
+
+def test_a_deleted_pool_is_removed_although_ecs_refuses_a_list_during_its_last_step():
+    Stage(1, 0).play((PoolDeleted(0), Fails(5, Source.TAGS, Lie.SILENT, 1, 30)))

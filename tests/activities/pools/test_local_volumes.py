@@ -64,13 +64,14 @@ def test_second_replica_keeps_its_volume_until_the_first_is_ready_again(cluster,
     for pool in pools:
         cluster.apply(size, pool)
     old = cluster.start(size)
+    # Pools launch in parallel, so the oldest machine may belong to any of them.
+    first = next(node for node in old if pools[0] in cluster.labels(node).values())
     cluster.add_replicated_database()
     for edit in ("first", "retry"):
         for pool in pools:
             cluster.apply(size, pool, id=edit, **spec)
         cluster.run(14)
-        # Pools launch in parallel, so the first machine may belong to any of them.
-        assert len(set(old) - cluster.nodes()) == 1
+        assert set(old) - cluster.nodes() == {first}
 
 
 def test_ignored_preflight_takes_one_replica_at_a_time_if_the_pool_replicates(cluster):

@@ -24,6 +24,7 @@ from wdrip.models.observation.cluster import (
 from wdrip.models.observation.workload import EvictedWorkloads, NodeData, WorkloadWait
 from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.facts.topology import instance_of
 from wdrip.planning.masters.held import with_tagged_volumes
 from wdrip.planning.pools.batch import is_draining, must_read_workloads, with_deadline
 from wdrip.planning.pools.grow import MAX_LAUNCHES
@@ -34,6 +35,8 @@ from wdrip.planning.workloads.volumes import VolumeLocations
 MAX_POD_LISTS = 100
 MAX_SECONDS = 15
 """Beyond either limit, volumes are located only by node affinity. A destructive step checks again."""
+
+_LOST_WITH_NODE = NodeData(unknown="the cluster may have lost its PersistentVolumes too")
 
 
 def with_node_data(
@@ -99,7 +102,12 @@ def _read_groups(
                 removable += 1
     # For the remaining Nodes, use only node affinity and the claims that were seen mounted earlier.
     unread = {machine.node_name for group in groups for machine in group} - data.keys()
-    return data | {name: locations.find_data(name, (), mounts.list_claims(name)) for name in sorted(unread)}
+    data |= {name: locations.find_data(name, (), mounts.list_claims(name)) for name in sorted(unread)}
+    if locations.has_local_volumes:
+        # A snapshot of etcd that is older than a Node lacks that Node's volumes too.
+        lost = (name for name in data.keys() - plane.nodes if instance_of(name) in plane.memory.lost_nodes)
+        data |= {name: _LOST_WITH_NODE for name in lost if not data[name].volumes}
+    return data
 
 
 def _select_in_rollout(

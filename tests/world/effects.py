@@ -190,11 +190,16 @@ class Effects:
 
     def _start(self, act: Act) -> None:
         self._require_stock()
-        self._found(act.target.instance_id).status = "Running"
+        host = self._found(act.target.instance_id)
+        host.status = "Running"
+        self._start_kubelet(host)
 
     def _restart_services(self, act: Act) -> None:
         host = self._answering(act.target.instance_id)
         host.cure(act.step)
+        self._start_kubelet(host)
+
+    def _start_kubelet(self, host: Host) -> None:
         if host.kubelet_works and host.node_name not in self._cluster.nodes:
             self._cluster.add_node(host.id)
 

@@ -165,8 +165,12 @@ class ClusterFacts:
         Then a user has deleted the Node, even if many are missing. Nodes that an older snapshot of etcd lacks
         belong to working machines, which register them again.
         """
+        return self.was_broken_before_node_loss(instance_id) and self.has_failed_to_register(instance_id)
+
+    def has_failed_to_register(self, instance_id: str) -> bool:
+        """True if the machine's Node is still missing, although its kubelet has been restarted since."""
         since = self.since(symptoms.NODE_MISSING, instance_id)
-        if since is None or not self.was_broken_before_node_loss(instance_id):
+        if since is None:
             return False
         restarts = self.memory.tried(instance_id, (StepKind.RESTART_SERVICES,), since)
         grace = remediation.GRACE_PERIODS[StepKind.RESTART_SERVICES]

@@ -368,7 +368,10 @@ class ControlPlane(ClusterFacts):
         lost_node = self.has_symptom_for(symptoms.NODE_MISSING, master.id, CONFIRM_AFTER)
         by_user = not self.has_lost_master_nodes or self.was_given_up(master.id)
         if lost_node and by_user and master.member is not None:
-            return f"the Node of {master.id} was deleted"
+            if master.id not in self.memory.lost_nodes:
+                return f"the Node of {master.id} was deleted"
+            if self.has_failed_to_register(master.id):
+                return f"the cluster has lost the Node of {master.id}"
         if not master.running and self.has_given_up(master.id, StepKind.START_MACHINE):
             return f"{master.id} cannot be started"
         if master.is_voter and self.has_given_up(master.id, StepKind.JOIN_CONTROL_PLANE):

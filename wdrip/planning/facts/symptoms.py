@@ -239,6 +239,8 @@ def _update_lost_nodes(
     """Return the known machines that have no Node, although no user is known to have deleted it."""
     # If a machine is only assumed to have joined, nobody has seen what became of its Node.
     lost = {*memory.lost_nodes, *(set(joined) - set(memory.joined))}
+    # The same holds for a machine that ECS omitted from its last list.
+    lost |= _find_returned(memory, observation).intersection(joined)
     if observation.nodes is None:
         return tuple(sorted(lost))
     nodes = nodes_by_name(observation)
@@ -248,6 +250,14 @@ def _update_lost_nodes(
     still_lost = {id_ for id_ in nodeless if id_ in lost or memory.last(id_, StepKind.DELETE_NODE)}
     # ECS may have omitted a machine from its list by mistake.
     return tuple(sorted(still_lost | (lost.intersection(joined) - listed.keys())))
+
+
+def _find_returned(memory: Memory, observation: ClusterObservation) -> set[str]:
+    """Return the ids of the known machines that this observation lists, but the previous one did not."""
+    seen = {id_: known.seen for id_, known in memory.machines.items() if known.seen <= observation.at}
+    previous = max(seen.values(), default=observation.at)
+    listed = (machine.instance_id for machine in observation.machines)
+    return {id_ for id_ in listed if seen.get(id_, previous) < previous or since(memory, GONE, id_)}
 
 
 def _members_read(memory: Memory, observation: ClusterObservation) -> datetime | None:

@@ -56,10 +56,14 @@ def _find_affected_groups(plane: ControlPlane) -> set[str]:
         recent = missing - held.intersection(plane.memory.lost_nodes)
         return is_tripped(len(missing - held), len(ids - held)) or is_tripped(len(recent), len(ids))
 
-    pools = plane.machines_by_pool
-    is_cluster_wide = lacks_many([machine for machines in pools.values() for machine in machines])
+    pools, masters = plane.machines_by_pool, [master.machine for master in plane.masters]
+    workers = [machine for machines in pools.values() for machine in machines]
+    # A single master or worker node is never "many", but it is part of a loss that affects both kinds.
+    if lacks_many([*masters, *workers]):
+        return {_MASTERS, *pools}
+    is_cluster_wide = lacks_many(workers)
     groups = {pool for pool, machines in pools.items() if is_cluster_wide or lacks_many(machines)}
     groups.update(list_pools_without_nodes(plane))
-    if plane.has_lost_master_nodes or lacks_many([master.machine for master in plane.masters]):
+    if plane.has_lost_master_nodes or lacks_many(masters):
         groups.add(_MASTERS)
     return groups

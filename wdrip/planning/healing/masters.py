@@ -102,6 +102,12 @@ def _register_nodes(plane: ControlPlane) -> Act | None:
         if not plane.memory.tried(master.id, (StepKind.RESTART_SERVICES,), since):
             reason = f"{len(plane.masters_without_node)} masters lost their Nodes at once"
             return master.act(StepKind.RESTART_SERVICES, reason)
+    # A single master trips no circuit breaker, even if its Node disappeared with those of the worker nodes.
+    for master in plane.remaining_masters:
+        missing = plane.since(symptoms.NODE_MISSING, master.id)
+        is_lost = missing and master.id in plane.memory.lost_nodes and master.member is not None
+        if is_lost and not plane.memory.tried(master.id, (StepKind.RESTART_SERVICES,), missing):
+            return master.act(StepKind.RESTART_SERVICES, f"the cluster has lost the Node of {master.id}")
     return None
 
 

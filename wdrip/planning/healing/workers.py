@@ -191,11 +191,26 @@ class _PoolHealer:
         if not self.plane.nodes_readable or not machine.is_confirmed:
             return None
         if self.plane.why_held(machine):
+            if machine.status == "Stopped":
+                return self._retry_start(machine)
             return self._retry_join(machine) if node is not None else None
         if node is None and machine.status == "Running":
             return self._handle_missing_node(machine)
         why = f"{machine.instance_id} is broken, and no longer held"
         return self._act_with_backoff(machine, StepKind.DELETE_MACHINE, why)
+
+    def _retry_start(self, machine: MachineState) -> Act | None:
+        """Retry the failed start of a held machine now and then, because its type may be in stock again.
+
+        A held machine that has run since then was stopped by a user, and stays stopped.
+        """
+        plane, subject = self.plane, machine.instance_id
+        last = plane.memory.last(subject, StepKind.START_MACHINE)
+        if last is None or last.outcome is not Outcome.FAILED:
+            return None
+        if plane.at < last.finished + MAX_PAUSE or plane.is_paused(subject):
+            return None
+        return self._act(StepKind.START_MACHINE, machine, f"{subject} is held, and may start now")
 
     def _retry_join(self, machine: MachineState) -> Act | None:
         """Retry the failed join of a held machine now and then, because a user may have repaired its disk.

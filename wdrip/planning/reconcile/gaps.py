@@ -36,7 +36,7 @@ from wdrip.planning.pools.accepted import for_new_machines
 from wdrip.planning.pools.autoscaler.startup import StuckNode, find_stuck_node, is_starting
 from wdrip.planning.pools.backoff import why_unavailable, why_zone_is_unavailable
 from wdrip.planning.pools.disk_zones import is_waiting
-from wdrip.planning.pools.machines import PoolMachines, classify_machines
+from wdrip.planning.pools.machines import MAX_HELD, PoolMachines, classify_machines
 from wdrip.planning.pools.outdated import find_due
 from wdrip.planning.pools.reclaims import list_unhandled
 from wdrip.planning.pools.scale import plan_pool
@@ -267,7 +267,10 @@ class _Pool:
             elif isinstance(decision, Settled):
                 if len(usable) >= size:
                     return None
-                decision = Wait(message=f"{len(usable)} of {size} machines accept pods")
+                message = f"{len(usable)} of {size} machines accept pods"
+                if held := [one for one in machines.active if one.instance_id in plane.memory.held]:
+                    message += f", and only {MAX_HELD} held ones get a replacement: {plane.why_held(held[0])}"
+                decision = Wait(message=message)
         outdated = self._list_outdated()
         stage = plane.record.change.position if plane.record and plane.record.change else ""
         needs_user = isinstance(decision, Wait) and decision.reason_code in NEEDS_USER

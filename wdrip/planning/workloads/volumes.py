@@ -43,6 +43,11 @@ class VolumeLocations:
         for volume in volumes:
             self._add(volume)
 
+    @property
+    def has_local_volumes(self) -> bool:
+        """True if any volume has its data on a Node."""
+        return bool(self._local_by_claim or self._on_node)
+
     def find_data(
         self, node: str, pods: Sequence[PodState] = (), mounted_before: Iterable[str] = ()
     ) -> NodeData:

@@ -7,7 +7,7 @@ import pytest
 from activities.reconcile.tasks import Forget
 from tests.world.adversarial.history import POOL, Breaks, NodeDeleted, Part, Stops
 from tests.world.adversarial.neighbours.pods import Storage, Workload
-from tests.world.adversarial.reports import MINUTE
+from tests.world.adversarial.reports import MINUTE, notifications
 from tests.world.adversarial.sources import Lie, Source
 from tests.world.adversarial.workloads.history import WorkloadStage
 from wdrip.models.reconcile.step_kind import StepKind
@@ -150,3 +150,81 @@ def test_a_worker_whose_node_was_lost_in_a_recovery_is_restarted_before_it_is_re
         recover(stage, monkeypatch, Forget.MASTERS)
         stage.run(10 * MINUTE)
         assert stage.sound(POOL) == stage.cluster.workers(POOL) == workers
+
+
+@pytest.mark.parametrize(("masters", "workers", "pool"), [(3, 1, POOL), (1, 1, POOL), (1, 3, "")])
+def test_the_only_machine_of_its_group_keeps_its_data_if_all_nodes_disappear(masters, workers, pool):
+    with WorkloadStage(
+        masters, workers, workloads=(Workload("db", pool, 1, storage=Storage.LOCAL),)
+    ) as stage:
+        stage.loop.turn()
+        before, machines = stage.sound(pool), range(masters + workers)
+        stage.happen([Breaks(0, one, StepKind.RESTART_SERVICES, Part.KUBELET) for one in machines])
+        stage.happen([NodeDeleted(0, one) for one in machines])
+        stage.run(15 * MINUTE)
+        assert stage.sound(pool) == before
+
+
+@pytest.mark.parametrize("omitted", [4, 5])
+def test_a_node_that_disappears_while_ecs_omits_its_machine_is_no_consent(omitted):
+    with start(POOL) as stage:
+        before = set(stage.cluster.hosts)
+        stage.happen([Breaks(0, one, StepKind.RESTART_SERVICES, Part.KUBELET) for one in (1, 2, 3)])
+        for source in (Source.TAGS, Source.IDS):
+            stage.cluster.lie(source, Lie.LOSES, omitted)
+        for host in stage.cluster.workers(POOL):
+            stage.cluster.delete_node(host.node_name)
+        stage.run(2 * MINUTE)
+        for source in (Source.TAGS, Source.IDS):
+            stage.cluster.tell_truth(source)
+        stage.run(10 * MINUTE)
+        assert before <= stage.cluster.hosts.keys()
+
+
+@pytest.mark.parametrize("has_volumes", [True, False])
+def test_a_broken_worker_that_is_newer_than_the_backup_is_held_if_the_cluster_has_local_volumes(
+    monkeypatch, has_volumes
+):
+    with start(POOL) if has_volumes else WorkloadStage(1, 3) as stage:
+        stage.loop.turn()
+        broken = stage.cluster.workers(POOL)[0]
+        for volume in stage.cluster.data_on(broken.node_name):
+            del stage.cluster.volumes[volume.pod], stage.cluster.pods[volume.pod]
+        lose_nodes(stage, 1)
+        recover(stage, monkeypatch, Forget.MASTERS)
+        stage.run(10 * MINUTE)
+        assert (broken.id in stage.cluster.hosts, len(stage.sound(POOL))) == (has_volumes, 3)
+
+
+@pytest.mark.parametrize("lost", [(), (1, 2, 3)], ids=["one is stopped", "all have lost their Nodes"])
+def test_a_worker_that_is_held_because_it_did_not_start_runs_again_when_stock_returns(lost):
+    with start(POOL) as stage:
+        workers = stage.cluster.workers(POOL)
+        stage.cluster.in_stock = False
+        stage.happen([*(Stops(0, one) for one in lost or (1,)), *(NodeDeleted(0, one) for one in lost)])
+        stage.run(10 * MINUTE)
+        assert workers[0].id in stage.loop.memory.held
+        stage.cluster.in_stock = True
+        stage.run(30 * MINUTE)
+        assert (stage.sound(POOL), stage.loop.memory.held) == (workers, ())
+
+
+def test_a_held_worker_that_a_user_stops_stays_stopped():
+    with start(POOL) as stage:
+        broken = stage.cluster.workers(POOL)[0]
+        stage.happen([Breaks(0, 1, StepKind.DELETE_MACHINE, Part.KUBELET)])
+        stage.run(60 * MINUTE, until=lambda: stage.loop.memory.held)
+        stage.happen([Stops(0, 1)])
+        stage.run(30 * MINUTE)
+        assert (broken.status, stage.loop.memory.held) == ("Stopped", (broken.id,))
+
+
+def test_a_pool_with_more_held_machines_than_replacements_says_how_to_release_one():
+    with start(POOL, 5) as stage:
+        for which in range(1, 5):
+            stage.happen([Breaks(0, which, StepKind.DELETE_MACHINE, Part.KUBELET)])
+            stage.run(90 * MINUTE, until=lambda count=which: len(stage.loop.memory.held) == count)
+            stage.run(5 * MINUTE)
+        stage.run(35 * MINUTE)
+        assert "4 of 5 machines accept pods" in notifications(stage)[-1]
+        assert f"kubectl annotate node {stage.cluster.workers(POOL)[3].node_name}" in notifications(stage)[-1]

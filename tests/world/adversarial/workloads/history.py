@@ -43,6 +43,8 @@ class WorkloadStage(SharedStage):
     edits: int = 0
     obstructed: bool = False
     """True once something has happened for which a rollout may stop."""
+    has_lost_room: bool = False
+    """True once a user has chosen smaller machines while a drain may have counted on a larger replacement."""
     accepted: Json | None = None
     """While an edit is refused: the pool's manifest before it."""
     bought_before_mistake: int = 0
@@ -97,7 +99,7 @@ class WorkloadStage(SharedStage):
         self.run(DEADLINE, until=lambda: not self._find_undone())
         if undone := self._find_undone():
             self.judge._fail(f"{undone}: {self.loop.decision!r}")
-        if all(isinstance(event, _HARMLESS) for event in events):
+        if all(isinstance(event, _HARMLESS) for event in events) and not self.has_lost_room:
             self.run(DEADLINE, until=lambda: self._count_waiting() <= waiting)
             if self._count_waiting() > waiting:
                 self.judge._fail(f"a rollout has left pods without a Node: {self.loop.decision!r}")
@@ -247,6 +249,11 @@ class EditsPool(Event):
 
     def happen(self, stage: WorkloadStage) -> None:
         stage.edits += 1
+        before = stage.cluster.manifests[POOL]
+        limits = before.get("strategy", {})
+        drains_first = limits.get("maxUnavailable", 0) != 0 or limits.get("maxSurge") == 0
+        is_rolling = stage.outdated() or len(stage.sound(POOL)) < stage.sizes().get(POOL, 0)
+        stage.has_lost_room |= bool(drains_first and is_rolling and self.cpu < before["infra"]["cpu"])
         strategy = {"maxSurge": self.surge, "maxUnavailable": self.unavailable}
         arguments = {"max-pods": str(100 + stage.edits)}
         stage.patch_pool({"infra": {"cpu": self.cpu}, "strategy": strategy, "kubeletArguments": arguments})

@@ -277,3 +277,11 @@ def test_a_blocked_scale_down_replaces_the_lost_machine_in_a_disks_zone_if_it_ca
 
     assert (len(stage.cluster.bought), len(stage.cluster.pending_pods())) == (launches, 1 - launches)
     stage.play(())
+
+
+def test_a_rollout_stops_if_a_user_makes_the_replacement_too_small_during_the_drain():
+    with WorkloadStage(1, 2, workloads=(Workload("large", POOL, 2, millicores=2500),)) as stage:
+        stage.happen([EditsPool(0, surge=0, unavailable=1), EditsPool(5, surge=1, unavailable=1, cpu=2)])
+        stage.run(timedelta(hours=1))
+        assert stage.loop.decision.reason_code == "RolloutStopped"
+        assert (stage.has_lost_room, len(stage.outdated()), stage._count_waiting()) == (True, 1, 1)

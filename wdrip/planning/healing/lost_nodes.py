@@ -7,8 +7,10 @@ from collections.abc import Sequence
 
 from wdrip.models.observation.cluster import MachineState
 from wdrip.models.reconcile.memory import Memory
+from wdrip.planning.facts import symptoms
 from wdrip.planning.facts.circuit_breakers import is_tripped
 from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.facts.remediation import CONFIRM_AFTER
 from wdrip.planning.healing.workers import list_pools_without_nodes
 
 _MASTERS = ""
@@ -41,6 +43,13 @@ def _lacks_node(plane: ControlPlane, machine: MachineState) -> bool:
     return is_absent and machine.instance_id in plane.memory.joined
 
 
+def _have_just_lost_nodes(plane: ControlPlane, machines: Sequence[MachineState]) -> bool:
+    """True if many of the machines lost their Nodes at once, so that none has been taken as deleted yet."""
+    ids = [machine.instance_id for machine in machines if _lacks_node(plane, machine)]
+    new = [id_ for id_ in ids if not plane.has_symptom_for(symptoms.NODE_MISSING, id_, CONFIRM_AFTER)]
+    return any(id_ not in plane.memory.held for id_ in new) and is_tripped(len(new), len(machines))
+
+
 def _find_affected_groups(plane: ControlPlane) -> set[str]:
     """Return the pools, and `_MASTERS`, that lack so many Nodes that a user is unlikely to be the cause."""
 
@@ -59,7 +68,7 @@ def _find_affected_groups(plane: ControlPlane) -> set[str]:
     pools, masters = plane.machines_by_pool, [master.machine for master in plane.masters]
     workers = [machine for machines in pools.values() for machine in machines]
     # A single master or worker node is never "many", but it is part of a loss that affects both kinds.
-    if lacks_many([*masters, *workers]):
+    if _have_just_lost_nodes(plane, [*masters, *workers]):
         return {_MASTERS, *pools}
     is_cluster_wide = lacks_many(workers)
     groups = {pool for pool, machines in pools.items() if is_cluster_wide or lacks_many(machines)}

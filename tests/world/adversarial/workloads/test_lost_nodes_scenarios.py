@@ -9,7 +9,7 @@ from tests.world.adversarial.history import POOL, Breaks, NodeDeleted, Part, Sto
 from tests.world.adversarial.neighbours.pods import Storage, Workload
 from tests.world.adversarial.reports import MINUTE, notifications
 from tests.world.adversarial.sources import Lie, Source
-from tests.world.adversarial.workloads.history import WorkloadStage
+from tests.world.adversarial.workloads.history import EditsPool, WorkloadStage
 from wdrip.models.reconcile.step_kind import StepKind
 
 
@@ -194,6 +194,20 @@ def test_a_broken_worker_that_is_newer_than_the_backup_is_held_if_the_cluster_ha
         recover(stage, monkeypatch, Forget.MASTERS)
         stage.run(10 * MINUTE)
         assert (broken.id in stage.cluster.hosts, len(stage.sound(POOL))) == (has_volumes, 3)
+        empty = {host.id for host in stage.sound(POOL) if not stage.cluster.data_on(host.node_name)}
+        stage.happen([EditsPool(0)])
+        stage.run(20 * MINUTE, until=lambda: empty.isdisjoint(stage.cluster.hosts))
+        assert empty
+        assert empty.isdisjoint(stage.cluster.hosts)
+
+
+def test_a_user_can_delete_the_nodes_of_a_small_cluster_one_after_the_other():
+    with WorkloadStage(1, 2) as stage:
+        stage.loop.turn()
+        deleted = {stage.cluster.masters()[0].id, stage.cluster.workers(POOL)[0].id}
+        stage.happen([NodeDeleted(0, 0), NodeDeleted(120, 1)])
+        stage.run(15 * MINUTE)
+        assert deleted.isdisjoint(stage.cluster.hosts)
 
 
 @pytest.mark.parametrize("lost", [(), (1, 2, 3)], ids=["one is stopped", "all have lost their Nodes"])

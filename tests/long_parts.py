@@ -123,7 +123,7 @@ PARTS = {
         ("metrics-server", "network-policy"),
     ),
     "minor-versions": Part(
-        "each minor version: a worker node, a backup, a recovery", 30, _e2e("minor_versions"), KNOWN_RELEASES
+        "each minor version: a worker node, a backup, a recovery", 35, _e2e("minor_versions"), KNOWN_RELEASES
     ),
     "upgrade": Part("1.36 to 1.37, and its rollback", 40, _e2e("upgrade"), (*_BOTH, "1.36.8")),
     "workloads": Part(

@@ -18,7 +18,8 @@ pytestmark = [pytest.mark.machines, pytest.mark.long, pytest.mark.timeout(2400)]
 
 # Most other tests run the oldest version.
 RELEASES = [release for release in KNOWN_RELEASES if release != OLDEST_VERSION]
-PREVIOUS = RELEASES[-2]
+SCALED = RELEASES[-2:]
+"""They have different minor versions of etcd."""
 
 _VERSIONS = "kubelet --version; containerd --version | cut -d' ' -f3; etcd --version 2>/dev/null | head -n 1"
 """A worker node has no etcd."""
@@ -37,7 +38,7 @@ def test_a_cluster_with_a_worker_node_serves_and_is_recovered_from_its_backup(
 
         cluster.await_pool(POOL, 1, JOINED_SECONDS)
         assert len(reach_by_name(cluster)) == 2
-        if version == PREVIOUS:
+        if version in SCALED:
             assert_scaling_masters_loses_no_write(cluster)
 
 

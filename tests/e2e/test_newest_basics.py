@@ -1,4 +1,4 @@
-"""The newest Kubernetes on real machines: names and Services from every node, a recovery, 1 → 3 → 1.
+"""The newest Kubernetes on real machines: names and Services from every node, a recovery, three masters.
 
 One cluster goes through all of it; every test leaves it running.
 """
@@ -152,12 +152,3 @@ def test_logs_and_exec_work_through_each_master(basics: LiveCluster) -> None:
         asked = f"{through} logs {name} && {through} exec {name} -- /bin/busybox hostname"
         printed = basics.on(master.instance_id, asked)
         assert (printed.exit_code, printed.output.split("\n")[:2]) == (0, ["it serves", name]), printed.output
-
-
-def test_shrinking_to_one_loses_no_write(basics: LiveCluster) -> None:
-    with Writer(basics.kubeconfig) as writer:
-        basics.scale_masters(1)
-        basics.await_masters(1, JOINED_SECONDS)
-    assert writer.acknowledged > 50
-    assert writer.lost() == []
-    assert len(reach_by_name(basics)) == 2

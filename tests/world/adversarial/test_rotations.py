@@ -9,7 +9,7 @@ from hypothesis import HealthCheck, Phase, given, seed, settings
 from hypothesis import strategies as st
 
 from tests.world.adversarial.changes import Applies, StopsChange
-from tests.world.adversarial.history import POOL, Event, Fails, PausesNode, Workers
+from tests.world.adversarial.history import POOL, Event, Fails, Hangs, PausesNode, Workers
 from tests.world.adversarial.rotations import Rotates, RotationWorld, SwitchedOff, UpdateFails
 from tests.world.adversarial.rules import RuleBroken
 from tests.world.adversarial.settings import AFTER, LASTS, MACHINES, SEEDS, SOURCES, USERS, WHICH, WORKERS
@@ -78,6 +78,14 @@ def test_failed_update_is_repeated_before_any_other(masters: int, spared: int, w
     rotate(world, "start")
     assert updated(world)[spared] == updated(world)[spared + 1]
     assert is_unharmed(world)
+
+
+def test_updates_that_failed_while_a_worker_hung_do_not_count_after_its_reboot() -> None:
+    world = RotationWorld(1, 1)
+    PausesNode(0, 0, 1000).happen(world)
+    world.play([Rotates(0), Hangs(0, 1), UpdateFails(0, Interruption.HALFWAY, spared=1, times=2)])
+    assert [act.step for act in world.loop.acts if act.step.traits.replaces] == []
+    assert world.rotation.phase is RotationPhase.WAITING
 
 
 @pytest.mark.parametrize(

@@ -166,7 +166,7 @@ class _Machines:
         last = plane.memory.last(instance_id, _STEP)
         # A slow attempt counts for longer, or it could alternate forever with the backup before a reboot.
         is_fresh = last and plane.at - last.finished < max(_FRESH_ATTEMPT, 3 * (last.finished - last.started))
-        has_tries_left = 0 < plane.count_failures(instance_id, _STEP) < MAX_TRIES
+        has_tries_left = plane.count_failures(instance_id, _STEP) and not self._has_used_tries(instance_id)
         if is_fresh and not has_tries_left:
             return None
         suspects = [one for one in self.workers if one.instance_id == instance_id and not self._is_ready(one)]
@@ -266,6 +266,13 @@ class _Machines:
             return False
         change = record.change if record and record.stage_kind is StageKind.UPDATE_CREDENTIALS else None
         return change is None or bool(plane.memory.tried(instance_id, (_STEP,), change.stage_started))
+
+    def _has_used_tries(self, instance_id: str) -> bool:
+        """True if MAX_TRIES updates in a row have failed since the machine's last successful remediation."""
+        memory = self.plane.memory
+        revivals = (one for one in memory.tried(instance_id, _REMEDIATIONS) if one.outcome is Outcome.DONE)
+        tries = memory.tried(instance_id, (_STEP,), max((one.finished for one in revivals), default=None))
+        return min(len(tries), self.plane.count_failures(instance_id, _STEP)) >= MAX_TRIES
 
     def _was_revived(self, instance_id: str) -> bool:
         """True if a remediation has succeeded since the last attempt, so the machine may respond again."""

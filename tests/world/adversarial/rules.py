@@ -58,6 +58,7 @@ class Judge:
     _asked: list[tuple[datetime, dict[str, int]]] = field(default_factory=list)
     _hidden: dict[str, datetime] = field(default_factory=dict)
     """Since when nothing has shown that a machine exists."""
+    _last_hidden: dict[str, datetime] = field(default_factory=dict)
     _half_joined: set[str] = field(default_factory=set)
     """Masters whose last join failed."""
     _rebooted: set[str] = field(default_factory=set)
@@ -78,6 +79,7 @@ class Judge:
         self._there |= {host.node_name: now for host in self.cluster.hosts.values()}
         hidden = (key for key, host in self.cluster.hosts.items() if self.cluster.hides(host))
         self._hidden = {key: self._hidden.get(key, now) for key in hidden}
+        self._last_hidden |= dict.fromkeys(self._hidden, now)
         self._overloads.look(self.cluster, self._half_joined)
         if not self.cluster.is_quorate():
             self._without_quorum = now
@@ -102,7 +104,13 @@ class Judge:
             annotated = {name for name, node in self.cluster.nodes.items() if node.paused}
             touched = map(self.cluster.hosts.get, (act.target.instance_id, *act.target.instance_ids))
             spared = all(host is None or host.node_name not in annotated for host in touched)
-            self._require(spared, "touches the machine of a paused Node", act)
+            self._require(spared or self._cleans_up(act), "touches the machine of a paused Node", act)
+
+    def _cleans_up(self, act: Act) -> bool:
+        """Whether the step removes the Node or member of a machine that looked released a moment ago."""
+        hidden = self._last_hidden.get(act.target.instance_id)
+        is_recent = hidden is not None and self.cluster.now() - hidden <= timedelta(minutes=1)
+        return is_recent and act.step in (StepKind.DELETE_NODE, StepKind.REMOVE_MEMBER)
 
     def note(self, attempts: tuple[Attempt, ...]) -> None:
         """Note how a step has ended."""

@@ -101,6 +101,16 @@ def test_switched_off_worker_catches_up_after_the_old_credentials_are_retired(fa
     assert is_unharmed(world)
 
 
+def test_paused_worker_that_looks_released_for_a_moment_gets_the_new_credentials() -> None:
+    omissions = [Fails(0, source, Lie.LOSES, 1, 30) for source in (Source.TAGS, Source.IDS)]
+    world = RotationWorld(3, 2)
+    world.loop.turn()
+    world.play([Rotates(0), SwitchedOff(0, 1, 30), *omissions])
+    assert StepKind.DELETE_NODE in [act.step for act in world.loop.acts]
+    assert not any(act.step.traits.replaces for act in world.loop.acts)
+    assert world.rotation.phase is RotationPhase.WAITING
+
+
 def test_worker_that_returns_catches_up_while_a_paused_master_holds_the_next_rotation() -> None:
     world = RotationWorld(1, 3)
     SwitchedOff(0, 0, 600).happen(world)

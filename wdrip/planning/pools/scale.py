@@ -109,7 +109,9 @@ def _list_decisions(
     else:
         decision = _plan_valid_spec(context)
     if isinstance(decision, Wait) and decision.reason_code == Reason.REFUSED:
-        return decision, _replace_lost(context)
+        # A refused pool removes no working machine, so an interrupted drain would leave its Node cordoned.
+        ready = {one.instance_id for one in machines.ready if not plane.is_left_cordoned(one.instance_id)}
+        return decision, shrink.uncordon_first(context, ready) or _replace_lost(context)
     # The pool goes on trying to launch what it lacks, but the cause is its new spec.
     lacks_machines = context.rollout.cannot_launch and context.surplus < 0
     # A notice, such as the hold of a surge machine, must not make a stopped rollout look finished.

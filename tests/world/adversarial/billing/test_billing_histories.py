@@ -137,6 +137,14 @@ def test_machines_from_the_last_accepted_spec_are_replaced_once_a_refused_edit_i
         assert len(stage.cluster.bought) == 4
 
 
+@pytest.mark.parametrize("mistake", [Mistake.SIZE, Mistake.LABEL, Mistake.UNPARSABLE])
+def test_refused_pool_uncordons_the_node_of_an_interrupted_scale_down(mistake: Mistake) -> None:
+    with BillingStage(3, 3, workloads=(WEB,), spot={}) as stage:
+        edits = MisEdits(5, mistake), EditsPool(25, surge=2)
+        settle(stage, happens.Workers(0, 1), Reclaims(5), *edits, Reclaims(150))
+        assert (len(stage.cluster.workers(POOL)), len(stage.cluster.serving("web"))) == (1, 3)
+
+
 def draw_event(random: Random, masters: int, *, spot: bool) -> Event:
     pick, after = random.choice, random.choice((0, 5, 20, 60, 150, 400))
     conversion = Converts(after, random.randrange(masters + 3))

@@ -188,9 +188,11 @@ def test_a_broken_worker_that_is_newer_than_the_backup_is_held_if_the_cluster_ha
     with start(POOL) if has_volumes else WorkloadStage(1, 3) as stage:
         stage.loop.turn()
         broken = stage.cluster.workers(POOL)[0]
-        for volume in stage.cluster.data_on(broken.node_name):
-            del stage.cluster.volumes[volume.pod], stage.cluster.pods[volume.pod]
         lose_nodes(stage, 1)
+        # Only now, or the pod would get a new volume on that Node.
+        for volume in stage.cluster.data_on(broken.node_name):
+            del stage.cluster.volumes[volume.pod]
+            stage.cluster.pods.pop(volume.pod, None)
         recover(stage, monkeypatch, Forget.MASTERS)
         stage.run(10 * MINUTE)
         assert (broken.id in stage.cluster.hosts, len(stage.sound(POOL))) == (has_volumes, 3)

@@ -27,7 +27,7 @@ MACHINES = [
     st.builds(happens.CutOff, AFTER, WHICH, LASTS),
     st.builds(happens.NoStock, AFTER, LASTS),
     st.builds(happens.ZoneDown, AFTER, st.integers(0, 2), LASTS),
-    st.builds(happens.ClockWrong, AFTER, WHICH, st.sampled_from([-400, 400])),
+    st.builds(happens.ClockWrong, AFTER, WHICH, st.sampled_from([-400, 400, 8 * 3600])),
 ]
 USERS = [
     st.builds(happens.NodeDeleted, AFTER, WHICH),

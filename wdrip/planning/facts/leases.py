@@ -1,8 +1,8 @@
 """Leases that are no longer renewed: those of kubelets, kube-controller-manager and kube-scheduler.
 
-A lease's timestamp comes from its holder's clock, which may be minutes off. So a lease that looks old counts
-as stopped only when a later observation shows the same renewal time. The symptom's key contains that time, so
-`Memory.first_seen` tells how long the lease has been unchanged.
+A lease's timestamp comes from its holder's clock, which may be hours off in either direction. So a lease
+counts as stopped only when a later observation shows the same renewal time. The symptom's key contains that
+time, so `Memory.first_seen` tells how long the lease has been unchanged.
 """
 
 from collections.abc import Iterator, Mapping
@@ -13,15 +13,15 @@ from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.remediation import CONFIRM_AFTER
-from wdrip.planning.facts.topology import LEASE_FRESH
+from wdrip.planning.facts.topology import LEASE_FRESH, is_alive
 
 API_AS_OF = "api-as-of"
 """A digest of all kubelets' leases, recorded while anything is wrong or a machine has no Node. If it stays
 the same, the API server's data is stale."""
 LEASE_AS_OF = "lease-as-of"
-"""A Ready Node's lease looks old compared with the others."""
+"""A Ready Node's lease looks old compared with the others, or an Unknown Node's lease looks fresh."""
 LEADER_OLD = "leader-old"
-"""A leader lease looks old, or has no holder."""
+"""A leader lease looks old, is dated in the future, or has no holder."""
 LEADER_AS_OF = "leader-as-of"
 """Like LEADER_OLD, but the key contains the renewal time, so each renewal restarts the timer."""
 
@@ -35,15 +35,16 @@ _FirstSeen = Mapping[str, datetime]
 
 
 def lease_symptoms(observation: ClusterObservation) -> Iterator[str]:
-    """Yield a symptom for each lease that looks old."""
+    """Yield a symptom for each lease that may have stopped."""
     renewals = [node.lease_renewed for node in observation.nodes or () if node.lease_renewed]
     # Compare with the newest lease, capped at now so that one fast clock does not make all others look old.
     newest = min(max(renewals, default=observation.at), observation.at)
     for node in observation.nodes or ():
-        if node.is_ready and node.lease_renewed and newest - node.lease_renewed >= LEASE_FRESH:
+        looks_old = node.is_ready and node.lease_renewed and newest - node.lease_renewed >= LEASE_FRESH
+        if looks_old or (node.ready is Health.UNKNOWN and is_alive(node, observation.at)):
             yield _key(LEASE_AS_OF, node.name, node.lease_renewed)
     for name, renewed in (observation.leaders or {}).items():
-        if renewed is None or observation.at - renewed >= LEASE_FRESH:
+        if renewed is None or abs(observation.at - renewed) >= LEASE_FRESH:
             yield f"{LEADER_OLD}/{name}"
             yield _key(LEADER_AS_OF, name, renewed)
 
@@ -62,13 +63,29 @@ def has_stopped(node: NodeState, first_seen: _FirstSeen) -> bool:
     return last_renewal is not None and last_renewal - since >= CONFIRM_AFTER
 
 
+def correct_renewal(node: NodeState, first_seen: _FirstSeen) -> NodeState:
+    """Date the last renewal of the Node's lease no later than when wdrip first saw it.
+
+    Otherwise a dead machine would look alive for as long as its clock was ahead.
+    """
+    seen = first_seen.get(_key(LEASE_AS_OF, node.name, node.lease_renewed))
+    if seen is None or node.lease_renewed is None or node.lease_renewed <= seen:
+        return node
+    return node.model_copy(update={"lease_renewed": seen})
+
+
 def mark_stopped(observation: ClusterObservation, first_seen: _FirstSeen) -> ClusterObservation:
-    """Mark Ready Nodes whose lease has stopped as Unknown, as kube-controller-manager would."""
+    """Mark Ready Nodes whose lease has stopped as Unknown, as kube-controller-manager would.
+
+    The other Nodes get the result of `correct_renewal`.
+    """
     if not observation.nodes or not any(key.startswith(LEASE_AS_OF) for key in first_seen):
         return observation
     unknown = {"ready": Health.UNKNOWN, "not_ready": "its kubelet no longer renews the Node's lease"}
     nodes = tuple(
-        node.model_copy(update=unknown) if has_stopped(node, first_seen) else node
+        node.model_copy(update=unknown)
+        if node.is_ready and has_stopped(node, first_seen)
+        else correct_renewal(node, first_seen)
         for node in observation.nodes
     )
     return observation.model_copy(update={"nodes": nodes})
@@ -86,7 +103,7 @@ def stalls_at(name: str, observation: ClusterObservation, memory: Memory) -> dat
     due = renewal_seen_at + STALLED_AFTER
     looks_old_since = memory.first_seen.get(f"{LEADER_OLD}/{name}", renewal_seen_at)
     if renewal_seen_at > looks_old_since and observation.at < due:
-        # The lease has just been renewed. It looks old only because its leader's clock is behind.
+        # The lease has just been renewed. Only its leader's clock is wrong.
         return None
     return due
 

@@ -150,7 +150,10 @@ class MachineInventory:
 
     def _node_responds(self, node: NodeState) -> bool:
         """True if the Node is alive. After wdrip deletes its machine, only a later lease renewal counts."""
-        if not is_alive(node, self.at) or leases.has_stopped(node, self.memory.first_seen):
+        first_seen = self.memory.first_seen
+        if leases.has_stopped(node, first_seen) or not is_alive(
+            leases.correct_renewal(node, first_seen), self.at
+        ):
             return False
         removal = self.memory.last(instance_of(node.name), StepKind.DELETE_MACHINE, StepKind.SHRINK_POOL)
         if (

@@ -121,6 +121,16 @@ def test_clock_skew_in_leases_is_no_symptom(minutes: int) -> None:
     assert (cluster.log, cluster.decide()) == ([], Settled())
 
 
+def test_controllers_are_restored_although_their_leases_are_dated_in_the_future():
+    cluster = leased(1)
+    (master,) = cluster.masters()
+    master.ahead = timedelta(hours=8)
+    cluster.live(timedelta(minutes=10))
+    master.controllers = False
+    cluster.live(timedelta(minutes=15))
+    assert (cluster.steps(), master.controllers) == ([StepKind.RESTART_CONTROLLERS], True)
+
+
 def test_stopped_lease_triggers_healing_without_a_controller_manager() -> None:
     cluster = leased(3, workers=3)
     for master in cluster.masters():

@@ -132,7 +132,7 @@ class Effects:
             StepKind.START_MACHINE: self._start,
             StepKind.RESTART_SERVICES: self._restart_services,
             StepKind.RENEW_CERTIFICATES: self._require_answer,
-            StepKind.REBOOT: lambda act: self._found(act.target.instance_id).cure(act.step),
+            StepKind.REBOOT: self._reboot,
             StepKind.REPLACE_SYSTEM_DISK: self._replace_disk,
             StepKind.JOIN_WORKER: lambda act: self._register(self._answering(act.target.instance_id)),
             StepKind.DELETE_MACHINE: lambda act: self._delete(act.target.instance_id),
@@ -196,6 +196,11 @@ class Effects:
 
     def _restart_services(self, act: Act) -> None:
         host = self._answering(act.target.instance_id)
+        host.cure(act.step)
+        self._start_kubelet(host)
+
+    def _reboot(self, act: Act) -> None:
+        host = self._found(act.target.instance_id)
         host.cure(act.step)
         self._start_kubelet(host)
 

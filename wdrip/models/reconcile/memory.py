@@ -335,6 +335,8 @@ class Memory(WorkflowState):
     """Instance ids of the machines whose Nodes were last seen with `names.ANNOTATION_PAUSED`."""
     held: tuple[str, ...] = Field((), exclude_if=lambda held: not held)
     """Instance ids of the broken worker nodes that stay because of their local volumes, oldest hold first."""
+    lost_volumes: tuple[str, ...] = Field((), exclude_if=lambda lost: not lost)
+    """Instance ids of the worker nodes that were held before a recovery, and have shown no volume since."""
     failed_rejoins: tuple[str, ...] = Field((), exclude_if=lambda failed: not failed)
     """Instance ids of the worker nodes with data disks that failed to join with a new system disk."""
     mounted_claims: dict[str, tuple[str, ...]] = Field(

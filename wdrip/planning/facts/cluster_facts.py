@@ -33,6 +33,7 @@ from wdrip.planning.facts.topology import Master
 from wdrip.planning.workloads.volumes import has_consent, why_held
 
 _NO_DATA = NodeData()
+_LOST_IN_RECOVERY = NodeData(unknown="it was held before the recovery")
 _ON_DATA_DISKS = NodeData(unknown="it has data disks, and failed to join with a new system disk")
 
 
@@ -141,7 +142,9 @@ class ClusterFacts:
 
     def node_data(self, machine: MachineState) -> NodeData:
         """Return the machine's local volumes and other ties to workloads; empty if they were not read."""
-        return self.observation.node_data.get(machine.node_name, _NO_DATA)
+        data = self.observation.node_data.get(machine.node_name, _NO_DATA)
+        is_lost = not data.volumes and machine.instance_id in self.memory.lost_volumes
+        return _LOST_IN_RECOVERY if is_lost else data
 
     def was_node_deleted(self, machine: MachineState) -> bool:
         """True if a user has deleted the machine's Node, which tells wdrip to replace the machine."""

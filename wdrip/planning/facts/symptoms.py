@@ -328,12 +328,16 @@ def retain_workers(memory: Memory) -> Memory:
         name: PoolMemory(first_spec=pool.first_spec, accepted=pool.accepted)
         for name, pool in (memory.pools or {}).items()
     }
+    # A held machine is started again only if its last start has failed.
+    starts = [memory.last(id_, StepKind.START_MACHINE) for id_ in memory.held]
     return Memory(
+        attempts=tuple(attempt for attempt in memory.attempts if attempt in starts),
         machines=workers,
         joined=joined,
         lost_nodes=joined,
         pools=pools or None,
         held=memory.held,
+        lost_volumes=memory.held,
         failed_rejoins=memory.failed_rejoins,
         network_check=memory.network_check,
         mounted_claims=memory.mounted_claims,

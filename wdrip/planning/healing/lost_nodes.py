@@ -11,6 +11,7 @@ from wdrip.planning.facts import symptoms
 from wdrip.planning.facts.circuit_breakers import is_tripped
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.remediation import CONFIRM_AFTER
+from wdrip.planning.facts.topology import instance_of
 from wdrip.planning.healing.workers import list_pools_without_nodes
 
 _MASTERS = ""
@@ -23,7 +24,7 @@ def record_lost_nodes(plane: ControlPlane) -> Memory:
     missing = [machine for machine in observation.machines if _lacks_node(plane, machine)]
     if not missing:
         return memory
-    groups = _find_affected_groups(plane)
+    groups = _find_affected_groups(plane, missing)
     lost = [
         machine.instance_id
         for machine in missing
@@ -43,36 +44,49 @@ def _lacks_node(plane: ControlPlane, machine: MachineState) -> bool:
     return is_absent and machine.instance_id in plane.memory.joined
 
 
-def _have_just_lost_nodes(plane: ControlPlane, machines: Sequence[MachineState]) -> bool:
-    """True if many of the machines lost their Nodes at once, so that none has been taken as deleted yet."""
-    ids = [machine.instance_id for machine in machines if _lacks_node(plane, machine)]
-    new = [id_ for id_ in ids if not plane.has_symptom_for(symptoms.NODE_MISSING, id_, CONFIRM_AFTER)]
-    return any(id_ not in plane.memory.held for id_ in new) and is_tripped(len(new), len(machines))
+def _find_vanished(plane: ControlPlane) -> dict[str, str]:
+    """Return the pool of each machine that has just disappeared together with its Node, by instance id.
+
+    ECS may have omitted such a machine by mistake, so its Node counts as missing too.
+    """
+    with_node = set(map(instance_of, plane.nodes))
+    return {
+        id_: known.node_pool
+        for id_, known in plane.memory.machines.items()
+        if plane.since(symptoms.GONE, id_) == plane.at
+        and id_ not in with_node
+        and id_ not in plane.memory.lost_nodes
+    }
 
 
-def _find_affected_groups(plane: ControlPlane) -> set[str]:
+def _find_affected_groups(plane: ControlPlane, without_node: Sequence[MachineState]) -> set[str]:
     """Return the pools, and `_MASTERS`, that lack so many Nodes that a user is unlikely to be the cause."""
+    vanished, held = _find_vanished(plane), set(plane.memory.held)
+    missing = {*vanished, *(machine.instance_id for machine in without_node)}
+    # A held machine that lost its Node long ago says nothing about this loss.
+    missing -= held.intersection(plane.memory.lost_nodes)
+    # Unlike in a circuit breaker, stopped machines and those in a disrupted zone count too.
+    members = {pool: {one.instance_id for one in group} for pool, group in plane.machines_by_pool.items()}
+    members[_MASTERS] = {master.id for master in plane.masters}
+    for id_, pool in vanished.items():
+        members.setdefault(pool, set()).add(id_)
+    everyone = {id_ for ids in members.values() for id_ in ids}
 
-    def lacks_many(machines: Sequence[MachineState]) -> bool:
-        # Unlike in a circuit breaker, stopped machines and those in a disrupted zone count too.
-        ids = {machine.instance_id for machine in machines}
-        missing = {machine.instance_id for machine in machines if _lacks_node(plane, machine)}
-        held = ids.intersection(plane.memory.held)
-        if not missing - held:
-            # Users may delete the Nodes of any number of held machines.
-            return False
-        # A held machine that lost its Node long ago says nothing about this loss.
-        recent = missing - held.intersection(plane.memory.lost_nodes)
-        return is_tripped(len(missing - held), len(ids - held)) or is_tripped(len(recent), len(ids))
+    def are_many(lost: set[str], ids: set[str]) -> bool:
+        # Users may delete the Nodes of any number of held machines.
+        return bool((lost & ids) - held) and is_tripped(len(lost & ids), len(ids))
 
-    pools, masters = plane.machines_by_pool, [master.machine for master in plane.masters]
-    workers = [machine for machines in pools.values() for machine in machines]
-    # A single master or worker node is never "many", but it is part of a loss that affects both kinds.
-    if _have_just_lost_nodes(plane, [*masters, *workers]):
-        return {_MASTERS, *pools}
-    is_cluster_wide = lacks_many(workers)
-    groups = {pool for pool, machines in pools.items() if is_cluster_wide or lacks_many(machines)}
-    groups.update(list_pools_without_nodes(plane))
-    if plane.has_lost_master_nodes or lacks_many(masters):
+    def lacks_many(ids: set[str]) -> bool:
+        return are_many(missing, ids) or are_many(missing, ids - held)
+
+    # A single master or worker node is never "many", but it is part of a loss that affects both kinds. Only
+    # the Nodes that have not been taken as deleted yet count here.
+    new = {id_ for id_ in missing if not plane.has_symptom_for(symptoms.NODE_MISSING, id_, CONFIRM_AFTER)}
+    if are_many(new, everyone):
+        return set(members)
+    groups = {group for group, ids in members.items() if lacks_many(ids)}
+    if lacks_many(everyone - members[_MASTERS]):
+        groups |= members.keys() - {_MASTERS}
+    if plane.has_lost_master_nodes:
         groups.add(_MASTERS)
-    return groups
+    return groups.union(list_pools_without_nodes(plane))

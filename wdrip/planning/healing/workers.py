@@ -61,17 +61,22 @@ def record_held(plane: ControlPlane) -> Memory:
     """
     memory = plane.memory
     subscribed = any(machine.subscribed_until for machine in plane.observation.machines)
-    if not plane.nodes_readable or not (memory.held or plane.observation.node_data or subscribed):
+    may_hold = memory.held or memory.lost_volumes or plane.observation.node_data or subscribed
+    if not plane.nodes_readable or not may_hold:
         return memory
 
     def is_healthy(machine: MachineState) -> bool:
         node = plane.nodes.get(machine.node_name)
         return machine.status == "Running" and node is not None and is_node_healthy(node, plane.at)
 
-    broken = {machine.instance_id for machine in plane.observation.machines if not is_healthy(machine)}
+    machines = plane.observation.machines
+    broken = {machine.instance_id for machine in machines if not is_healthy(machine)}
     newly_held = [step.subject for step in _plan_steps(plane) if isinstance(step, Wait) and _is_hold(step)]
-    held = dict.fromkeys((*memory.held, *newly_held))
-    return memory.model_copy(update={"held": tuple(instance for instance in held if instance in broken)})
+    held = tuple(instance for instance in dict.fromkeys((*memory.held, *newly_held)) if instance in broken)
+    # A machine that ECS omits stays in `lost_volumes`, because nothing else could renew its hold.
+    cleared = {one.instance_id for one in machines if is_healthy(one) or plane.node_data(one).volumes}
+    lost = tuple(id_ for id_ in memory.lost_volumes if id_ in memory.machines and id_ not in cleared)
+    return memory.model_copy(update={"held": held, "lost_volumes": lost})
 
 
 def _is_hold(step: Act | Wait) -> bool:
@@ -262,7 +267,10 @@ class _PoolHealer:
         return self._register_again(machine, since) or self._replace(machine, None, message)
 
     def _register_again(self, machine: MachineState, since: datetime) -> Act | Wait | None:
-        """Restart the kubelet if no user deleted the Node, which has been missing since that time."""
+        """Restart the kubelet if no user deleted the Node, which has been missing since that time.
+
+        A machine that would be held is also rebooted, because no replacement could run its pods.
+        """
         subject = machine.instance_id
         deletion = self.plane.memory.last(subject, StepKind.DELETE_NODE)
         if deletion is not None and deletion.finished >= self.plane.at - RECENT:
@@ -271,13 +279,16 @@ class _PoolHealer:
             reason = f"the cluster has lost the Node of {subject}"
         else:
             return None
-        restarts = self.plane.memory.tried(subject, (StepKind.RESTART_SERVICES,), since)
-        if not restarts:
-            return self._act(StepKind.RESTART_SERVICES, machine, reason)
-        until = restarts[-1].finished + GRACE_PERIODS[StepKind.RESTART_SERVICES]
-        if self.plane.at >= until:
-            return None
-        return Wait(message=f"{subject} has not registered its Node again yet", until=until)
+        steps = [StepKind.RESTART_SERVICES]
+        if self.plane.why_held(machine) and machine.zone_id not in self.plane.disrupted_zones:
+            steps.append(StepKind.REBOOT)
+        for step in steps:
+            attempts = self.plane.memory.tried(subject, (step,), since)
+            if not attempts:
+                return self._act(step, machine, reason)
+            if self.plane.at < (until := attempts[-1].finished + GRACE_PERIODS[step]):
+                return Wait(message=f"{subject} has not registered its Node again yet", until=until)
+        return None
 
     def _handle_not_ready(self, machine: MachineState, node: NodeState) -> Act | Wait:
         subject, now = machine.instance_id, self.plane.at

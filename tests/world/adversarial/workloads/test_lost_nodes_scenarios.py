@@ -9,7 +9,7 @@ from tests.world.adversarial.history import POOL, Breaks, NodeDeleted, Part, Sto
 from tests.world.adversarial.neighbours.pods import Storage, Workload
 from tests.world.adversarial.reports import MINUTE, notifications
 from tests.world.adversarial.sources import Lie, Source
-from tests.world.adversarial.workloads.history import EditsPool, WorkloadStage
+from tests.world.adversarial.workloads.history import Consents, DeletesNode, EditsPool, WorkloadStage
 from wdrip.models.reconcile.step_kind import StepKind
 
 
@@ -28,8 +28,26 @@ def lose_nodes(stage, *which):
     stage.happen([*faults, *(NodeDeleted(0, one) for one in which)])
 
 
+def lose_volume(stage, host):
+    """Remove the PersistentVolume of the machine, and the pod that uses it."""
+    (volume,) = stage.cluster.data_on(host.node_name)
+    del stage.cluster.volumes[volume.pod]
+    stage.cluster.pods.pop(volume.pod, None)
+
+
+def hold(stage, *, stopped=False):
+    """Break the first worker node, and return it once it is held."""
+    host = stage.cluster.workers(POOL)[0]
+    stage.cluster.in_stock = not stopped
+    stage.happen([Stops(0, 1) if stopped else Breaks(0, 1, StepKind.DELETE_MACHINE, Part.KUBELET)])
+    stage.run(60 * MINUTE, until=lambda: stage.loop.memory.held)
+    assert stage.loop.memory.held == (host.id,)
+    return host
+
+
 def recover(stage, monkeypatch, forget):
     """Run the first reconcile pass after a recovery."""
+    stage.loop.state.reset_after_recovery(in_place=forget is Forget.MASTERS)
     task = stage.loop._task
     with monkeypatch.context() as patch:
         patch.setattr(stage.loop, "_task", lambda: task().model_copy(update={"forget": forget}))
@@ -190,9 +208,8 @@ def test_a_broken_worker_that_is_newer_than_the_backup_is_held_if_the_cluster_ha
         broken = stage.cluster.workers(POOL)[0]
         lose_nodes(stage, 1)
         # Only now, or the pod would get a new volume on that Node.
-        for volume in stage.cluster.data_on(broken.node_name):
-            del stage.cluster.volumes[volume.pod]
-            stage.cluster.pods.pop(volume.pod, None)
+        if has_volumes:
+            lose_volume(stage, broken)
         recover(stage, monkeypatch, Forget.MASTERS)
         stage.run(10 * MINUTE)
         assert (broken.id in stage.cluster.hosts, len(stage.sound(POOL))) == (has_volumes, 3)
@@ -244,3 +261,93 @@ def test_a_pool_with_more_held_machines_than_replacements_says_how_to_release_on
         stage.run(35 * MINUTE)
         assert "4 of 5 machines accept pods" in notifications(stage)[-1]
         assert f"kubectl annotate node {stage.cluster.workers(POOL)[3].node_name}" in notifications(stage)[-1]
+
+
+@pytest.mark.parametrize("state", ["restarted", "held", "stopped"])
+def test_a_broken_worker_keeps_its_data_if_etcd_loses_its_node_and_its_volume(state):
+    with start(POOL) as stage:
+        host, other, _ = stage.cluster.workers(POOL)
+        if state == "restarted":
+            stage.happen([Breaks(0, 1, StepKind.RESTART_SERVICES, Part.KUBELET)])
+            stage.run(10 * MINUTE)
+        else:
+            hold(stage, stopped=state == "stopped")
+        remedies = {1: StepKind.DELETE_MACHINE, 2: StepKind.RESTART_SERVICES}
+        stage.happen([Breaks(0, which, remedy, Part.KUBELET) for which, remedy in remedies.items()])
+        stage.cluster.delete_node(host.node_name)
+        stage.cluster.delete_node(other.node_name)
+        lose_volume(stage, host)
+        stage.run(10 * MINUTE)
+        assert host.id in stage.cluster.hosts
+
+
+@pytest.mark.parametrize("has_node", [True, False])
+def test_a_worker_stays_held_after_a_recovery_to_before_its_volume(monkeypatch, has_node):
+    with start(POOL, 1) as stage:
+        host = hold(stage)
+        if not has_node:
+            stage.cluster.delete_node(host.node_name)
+        del stage.cluster.workloads["db"]
+        lose_volume(stage, host)
+        recover(stage, monkeypatch, Forget.MASTERS)
+        stage.run(10 * MINUTE)
+        (notice,) = stage.loop.memory.actions_needed
+        assert (notice.reason, notice.subject) == ("MachineHeld", host.id)
+        assert ("kubectl annotate node" in notice.message) == has_node
+        if has_node:
+            stage.happen([Consents(0, 1, None)])
+            stage.run(10 * MINUTE)
+            assert host.id not in stage.cluster.hosts
+
+
+def test_deleting_a_volume_that_a_recovery_has_restored_ends_the_hold(monkeypatch):
+    with start(POOL) as stage:
+        host = hold(stage)
+        recover(stage, monkeypatch, Forget.MASTERS)
+        lose_volume(stage, host)
+        stage.run(10 * MINUTE)
+        assert host.id not in stage.cluster.hosts
+
+
+def test_the_start_of_a_held_worker_is_still_retried_after_a_recovery(monkeypatch):
+    with start(POOL) as stage:
+        host = hold(stage, stopped=True)
+        recover(stage, monkeypatch, Forget.MASTERS)
+        stage.cluster.in_stock = True
+        stage.run(20 * MINUTE)
+        assert host in stage.sound(POOL)
+
+
+@pytest.mark.parametrize("hangs", [True, False])
+def test_a_worker_whose_node_was_lost_is_rebooted_before_it_is_held(monkeypatch, hangs):
+    with start(POOL) as stage:
+        stage.happen([Breaks(0, 1, StepKind.REBOOT, Part.KUBELET), NodeDeleted(0, 1)])
+        stage.cluster.workers(POOL)[0].hung = hangs
+        recover(stage, monkeypatch, Forget.MASTERS)
+        stage.run(15 * MINUTE)
+        assert (len(stage.cluster.serving("db")), stage.cluster.bought) == (3, [])
+
+
+def test_two_missing_nodes_are_no_consent_while_ecs_omits_the_machine_of_one():
+    with start(POOL) as stage:
+        before = set(stage.cluster.hosts)
+        stage.happen([Breaks(0, one, StepKind.RESTART_SERVICES, Part.KUBELET) for one in (1, 2)])
+        for source in (Source.TAGS, Source.IDS):
+            stage.cluster.lie(source, Lie.LOSES, 3)
+        for host in stage.cluster.workers(POOL)[:2]:
+            stage.cluster.delete_node(host.node_name)
+        stage.run(2 * MINUTE)
+        assert before <= stage.cluster.hosts.keys()
+
+
+def test_a_stopped_machine_that_is_held_without_a_node_does_not_undo_a_later_deletion(monkeypatch):
+    with start(POOL, 1) as stage:
+        lose_nodes(stage, 1)
+        recover(stage, monkeypatch, Forget.MASTERS)
+        stage.run(10 * MINUTE)
+        stage.happen([Stops(0, 1)])
+        stage.run(60 * MINUTE)
+        deleted = stage.cluster.workers(POOL)[1]
+        stage.happen([DeletesNode(0, 2)])
+        stage.run(20 * MINUTE)
+        assert deleted.id not in stage.cluster.hosts

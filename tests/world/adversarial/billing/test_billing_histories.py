@@ -145,6 +145,13 @@ def test_refused_pool_uncordons_the_node_of_an_interrupted_scale_down(mistake: M
         assert (len(stage.cluster.workers(POOL)), len(stage.cluster.serving("web"))) == (1, 3)
 
 
+def test_a_requested_scale_down_continues_after_a_reclaim_in_its_middle():
+    with BillingStage(1, 3, workloads=(WEB, replace(DATABASE, replicas=2)), spot={}) as stage:
+        edits = happens.Workers(60, 1), MisEdits(5, Mistake.DECIMALS)
+        stage.play([Reclaims(20), *edits, Reclaims(5), SoldOut(0, 0, None), Reclaims(60)])
+        assert len(stage.cluster.workers(POOL)) == 1
+
+
 def draw_event(random: Random, masters: int, *, spot: bool) -> Event:
     pick, after = random.choice, random.choice((0, 5, 20, 60, 150, 400))
     conversion = Converts(after, random.randrange(masters + 3))

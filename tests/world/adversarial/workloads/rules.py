@@ -94,10 +94,15 @@ class WorkloadJudge(SharedJudge):
     @contextmanager
     def watching(self, act: Act) -> Iterator[None]:
         """See `SharedJudge`."""
+        # The response to a reclaim runs in the middle of a step.
+        outer = self._shrinks, self._consented
         self._shrinks = act.step is StepKind.SHRINK_POOL and self._surplus > 0
         self._consented = {host.id for host in self.cluster.hosts.values() if self.has_consent(host)}
-        with super().watching(act):
-            yield
+        try:
+            with super().watching(act):
+                yield
+        finally:
+            self._shrinks, self._consented = outer
 
     def allow(self, harm: str, node_name: str) -> None:
         """See `SharedJudge`."""

@@ -24,6 +24,7 @@ from wdrip.models.observation.cluster import (
 from wdrip.models.observation.workload import EvictedWorkloads, NodeData, WorkloadWait
 from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.facts.topology import instance_of
 from wdrip.planning.masters.held import with_tagged_volumes
 from wdrip.planning.pools.batch import is_draining, must_read_workloads, with_deadline
 from wdrip.planning.pools.grow import MAX_LAUNCHES
@@ -105,7 +106,9 @@ def _read_groups(
     if locations.has_local_volumes:
         # A snapshot of etcd that is older than a Node lacks that Node's volumes too.
         # Whether a user has deleted the Node instead is decided later in the pass.
-        data |= {name: _LOST_WITH_NODE for name in data.keys() - plane.nodes if not data[name].volumes}
+        empty = set(plane.memory.empty_machines)
+        lost = (name for name in data.keys() - plane.nodes if instance_of(name) not in empty)
+        data |= {name: _LOST_WITH_NODE for name in lost if not data[name].volumes}
     return data
 
 

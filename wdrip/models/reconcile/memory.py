@@ -337,6 +337,8 @@ class Memory(WorkflowState):
     """Instance ids of the broken worker nodes that stay because of their local volumes, oldest hold first."""
     lost_volumes: tuple[str, ...] = Field((), exclude_if=lambda lost: not lost)
     """Instance ids of the worker nodes that were held before a recovery, and have shown no volume since."""
+    empty_machines: tuple[str, ...] = Field((), exclude_if=lambda empty: not empty)
+    """Instance ids of the machines whose Nodes were last observed NotReady, and without local volumes."""
     failed_rejoins: tuple[str, ...] = Field((), exclude_if=lambda failed: not failed)
     """Instance ids of the worker nodes with data disks that failed to join with a new system disk."""
     mounted_claims: dict[str, tuple[str, ...]] = Field(

@@ -15,7 +15,7 @@ from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts import leases
 from wdrip.planning.facts.symptoms import API_UNLISTED, NODE_WITHOUT_MACHINE
-from wdrip.planning.facts.topology import LEASE_FRESH, runs_on
+from wdrip.planning.facts.topology import has_fresh_lease, runs_on
 
 READ_EVERY = timedelta(hours=1)
 """How often the masters are queried in any case: only they know alarms, sizes and the leader."""
@@ -97,5 +97,4 @@ def _is_healthy(member: EtcdMember) -> bool:
 
 def _has_fresh_lease(node: NodeState, at: datetime) -> bool:
     """True if the Node is Ready and has just renewed its lease, so that its pods' status is up to date."""
-    renewed = node.lease_renewed
-    return node.is_ready and renewed is not None and abs(at - renewed) < LEASE_FRESH
+    return node.is_ready and has_fresh_lease(node, at)

@@ -337,7 +337,7 @@ def retain_workers(memory: Memory) -> Memory:
         lost_nodes=joined,
         pools=pools or None,
         held=memory.held,
-        lost_volumes=memory.held,
+        lost_volumes=tuple(id_ for id_ in memory.held if id_ not in memory.empty_machines),
         failed_rejoins=memory.failed_rejoins,
         network_check=memory.network_check,
         mounted_claims=memory.mounted_claims,

@@ -170,6 +170,11 @@ def is_node_healthy(node: NodeState, at: datetime) -> bool:
     return node.ready is Health.HEALTHY
 
 
+def has_fresh_lease(node: NodeState, at: datetime) -> bool:
+    """True if the kubelet has certainly just renewed its lease. False also if its clock is wrong."""
+    return node.lease_renewed is not None and abs(at - node.lease_renewed) < LEASE_FRESH
+
+
 def is_alive(node: NodeState, at: datetime) -> bool:
     """True if the Node is Ready, or its kubelet renews its lease."""
     renewed = node.lease_renewed

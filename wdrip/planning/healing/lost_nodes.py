@@ -20,7 +20,8 @@ _MASTERS = ""
 
 def record_lost_nodes(plane: ControlPlane) -> Memory:
     """Return the memory with the machines that lost their Nodes together. Call it after `refresh_memory`."""
-    memory, observation = plane.memory, plane.observation
+    observation = plane.observation
+    memory = plane.memory.model_copy(update={"empty_machines": _list_empty(plane)})
     missing = [machine for machine in observation.machines if _lacks_node(plane, machine)]
     if not missing:
         return memory
@@ -37,6 +38,20 @@ def record_lost_nodes(plane: ControlPlane) -> Memory:
             machine.instance_id for machine in observation.retired if machine.node_name not in plane.nodes
         ]
     return memory.model_copy(update={"lost_nodes": tuple(sorted({*memory.lost_nodes, *lost}))})
+
+
+def _list_empty(plane: ControlPlane) -> tuple[str, ...]:
+    """Return `Memory.empty_machines`. A NotReady Node gets no new volumes, so it cannot be lost with any."""
+    before = set(plane.memory.empty_machines)
+
+    def is_empty(machine: MachineState) -> bool:
+        node = plane.nodes.get(machine.node_name)
+        if node is None:
+            return machine.instance_id in before
+        was_read = machine.node_name in plane.observation.node_data
+        return was_read and not node.is_ready and not plane.may_have_data(machine)
+
+    return tuple(machine.instance_id for machine in plane.observation.machines if is_empty(machine))
 
 
 def _lacks_node(plane: ControlPlane, machine: MachineState) -> bool:

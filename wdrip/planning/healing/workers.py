@@ -18,7 +18,7 @@ from wdrip.planning.facts.circuit_breakers import TRIP_THRESHOLD, is_tripped
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.remediation import CONFIRM_AFTER, GRACE_PERIODS, UNHEALTHY_AFTER, next_remediation
 from wdrip.planning.facts.retries import JOIN_GRACE, MAX_PAUSE, MAX_TRIES, RECENT
-from wdrip.planning.facts.topology import is_node_healthy
+from wdrip.planning.facts.topology import has_fresh_lease, is_node_healthy
 from wdrip.planning.gates.machine_guards import guard_step
 from wdrip.planning.pools.accepted import for_new_machines
 from wdrip.planning.pools.machines import find_refused_join
@@ -67,7 +67,10 @@ def record_held(plane: ControlPlane) -> Memory:
 
     def is_healthy(machine: MachineState) -> bool:
         node = plane.nodes.get(machine.node_name)
-        return machine.status == "Running" and node is not None and is_node_healthy(node, plane.at)
+        if machine.status != "Running" or node is None or not node.is_ready:
+            return False
+        # A restored Node's status is as old as the backup.
+        return machine.instance_id not in memory.lost_volumes or has_fresh_lease(node, plane.at)
 
     machines = plane.observation.machines
     broken = {machine.instance_id for machine in machines if not is_healthy(machine)}
@@ -280,7 +283,8 @@ class _PoolHealer:
         else:
             return None
         steps = [StepKind.RESTART_SERVICES]
-        if self.plane.why_held(machine) and machine.zone_id not in self.plane.disrupted_zones:
+        tripped = machine.zone_id in self.plane.disrupted_zones or self.name in self.breakers.not_ready
+        if self.plane.why_held(machine) and not tripped:
             steps.append(StepKind.REBOOT)
         for step in steps:
             attempts = self.plane.memory.tried(subject, (step,), since)

@@ -70,6 +70,8 @@ class SharedCluster(PodControllers):
     detach_takes: timedelta = timedelta(seconds=20)
     registrations: dict[str, Registration] = field(default_factory=dict)
     """By instance id, of the machines whose kubelet is configured."""
+    heard: dict[str, datetime] = field(default_factory=dict)
+    """When each Node's lease was last renewed, by the controller manager's clock."""
     registering: set[str] = field(default_factory=set)
     """Machines whose kubelet has started and has no Node yet. It tries for ever, but only once per start."""
     access_key: str = "LTAI-first"
@@ -278,6 +280,7 @@ class SharedCluster(PodControllers):
             if name in self.nodes:
                 self.registering.discard(host.id)
                 self.renewed[name] = self.now() + host.ahead
+                self.heard[name] = self.now()
         ended = [pod for pod in self.pods.values() if pod.deleted and pod.deleted < self.now()]
         for pod in ended:
             if pod.node in kubelets:
@@ -291,7 +294,7 @@ class SharedCluster(PodControllers):
     def _control_nodes(self, kubelets: dict[str, Host]) -> None:
         now, stuck = self.now(), {taint.key for taint in self.stuck_taints}
         for name, node in self.nodes.items():
-            if name not in kubelets and now >= (overdue := self.renewed.get(name, node.created) + NODE_GRACE):
+            if name not in kubelets and now >= (overdue := self.heard.get(name, node.created) + NODE_GRACE):
                 node.report(Health.UNKNOWN, overdue)
             if Write.UPDATE_NODE not in self.refusers:
                 node.has_pod_cidr = True

@@ -5,11 +5,12 @@ from contextlib import contextmanager
 import pytest
 
 from activities.reconcile.tasks import Forget
-from tests.world.adversarial.history import POOL, Breaks, NodeDeleted, Part, Stops
+from tests.world.adversarial.history import POOL, Breaks, ClockWrong, NodeDeleted, Part, Stops
 from tests.world.adversarial.neighbours.pods import Storage, Workload
 from tests.world.adversarial.reports import MINUTE, notifications
 from tests.world.adversarial.sources import Lie, Source
 from tests.world.adversarial.workloads.history import Consents, DeletesNode, EditsPool, WorkloadStage
+from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.step_kind import StepKind
 
 
@@ -351,3 +352,68 @@ def test_a_stopped_machine_that_is_held_without_a_node_does_not_undo_a_later_del
         stage.happen([DeletesNode(0, 2)])
         stage.run(20 * MINUTE)
         assert deleted.id not in stage.cluster.hosts
+
+
+@pytest.mark.parametrize("pool", ["", POOL], ids=["masters", "pool"])
+def test_deleting_the_nodes_of_broken_machines_without_data_replaces_them_although_another_has_data(pool):
+    database = Workload("db", POOL, 1, storage=Storage.LOCAL)
+    with WorkloadStage(*((1, 3) if pool else (3, 1)), workloads=(database,)) as stage:
+        stage.loop.turn()
+        hosts = [*stage.cluster.masters(), *stage.cluster.workers(POOL)]
+        empty = [host for host in stage.sound(pool) if not stage.cluster.data_on(host.node_name)][-2:]
+        stage.happen([Breaks(0, hosts.index(host), StepKind.DELETE_MACHINE, Part.KUBELET) for host in empty])
+        stage.run(15 * MINUTE)
+        stage.happen([DeletesNode(0, hosts.index(host)) for host in empty])
+        ids = {host.id for host in empty}
+        stage.run(45 * MINUTE, until=lambda: ids.isdisjoint(stage.cluster.hosts))
+        assert ids.isdisjoint(stage.cluster.hosts)
+
+
+def test_a_hold_for_a_subscription_ends_with_it_after_a_recovery(monkeypatch):
+    with WorkloadStage(1, 3) as stage:
+        stage.loop.turn()
+        stage.cluster.workers(POOL)[0].subscribed_until = stage.cluster.now() + 30 * 24 * 60 * MINUTE
+        host = hold(stage)
+        recover(stage, monkeypatch, Forget.MASTERS)
+        host.subscribed_until = None
+        stage.run(15 * MINUTE)
+        assert host.id not in stage.cluster.hosts
+
+
+@pytest.mark.parametrize("is_repaired", [False, True])
+def test_a_restored_ready_condition_ends_a_hold_only_if_the_kubelet_runs(monkeypatch, is_repaired):
+    with start(POOL, 1) as stage:
+        host = hold(stage)
+        stage.run(5 * MINUTE)
+        del stage.cluster.workloads["db"]
+        lose_volume(stage, host)
+        stage.cluster.nodes[host.node_name].report(Health.HEALTHY, stage.cluster.now())
+        stage.cluster.heard[host.node_name] = stage.cluster.now()
+        if is_repaired:
+            host.fault = None
+        recover(stage, monkeypatch, Forget.MASTERS)
+        stage.run(15 * MINUTE)
+        assert stage.loop.memory.lost_volumes == stage.loop.memory.held == (() if is_repaired else (host.id,))
+
+
+def test_a_worker_whose_node_was_lost_is_not_rebooted_while_the_circuit_breaker_is_tripped(monkeypatch):
+    with start(POOL) as stage:
+        stage.happen([Breaks(0, one, StepKind.DELETE_MACHINE, Part.KUBELET) for one in (2, 3)])
+        lose_nodes(stage, 1)
+        recover(stage, monkeypatch, Forget.MASTERS)
+        stage.run(10 * MINUTE)
+        assert StepKind.REBOOT not in {attempt.step for attempt in stage.loop.memory.attempts}
+
+
+def test_a_held_worker_whose_clock_was_ahead_stays_held_after_an_outage():
+    with start(POOL, 1) as stage:
+        stage.happen([ClockWrong(0, 1, 8 * 3600)])
+        stage.loop.turn()
+        hold(stage)
+        stage.run(5 * MINUTE)
+        before = set(stage.cluster.hosts)
+        stage.cluster.api_up = False
+        stage.loop.turn()
+        stage.cluster.api_up = True
+        stage.run(20 * MINUTE)
+        assert stage.cluster.hosts.keys() == before

@@ -11,6 +11,7 @@ from activities.api.session import cluster_api
 from activities.machine.lookup import machines_in_service
 from activities.machine.run_command import DELIVERY_TIMEOUT, run_operation
 from activities.runtime.stage_activity import StageCall, stage_activity
+from activities.support import clock
 from activities.support.clients import ActivityGroup
 from activities.support.parallel import run_parallel
 from activities.support.waiting import Pending, wait_for
@@ -85,11 +86,17 @@ class RecoveryWorkers(ActivityGroup):
         """
         expected = {worker.node_name for worker in self._list_workers(task) if worker.status == "Running"}
         since = activity.info().scheduled_time
+        first_read: dict[str, datetime | None] = {}
+
+        def was_renewed(name: str, renewed: datetime | None) -> bool:
+            # If a machine's clock is wrong, only a change of its lease shows that its kubelet runs.
+            has_changed = first_read.setdefault(name, renewed) != renewed
+            return renewed is not None and (has_changed or since < renewed <= clock.now())
 
         def list_reconnected() -> set[str]:
             ready = {node.name for node in api.nodes() if node.is_ready}
             leases = {lease["metadata"]["name"]: lease_renewal(lease) for lease in api.list_node_leases()}
-            return {name for name in ready if (renewed := leases.get(name)) is not None and renewed > since}
+            return {name for name in ready if was_renewed(name, leases.get(name))}
 
         def check_ready() -> bool | Pending:
             try:

@@ -7,7 +7,6 @@ import pytest
 
 from activities.recovery.workers import RecoveryWorkers
 from activities.tasks import RecoverTask
-from tests.activities.conftest import Run
 from tests.activities.recovery.recoveries import Recovery
 from tests.activities.scripted import node_item
 from tests.world.addons import addon_item
@@ -16,7 +15,7 @@ from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.cluster.record import Versions
 
 BEFORE = "2026-01-01T00:00:00.000000Z"
-SINCE = (datetime.now(UTC) + timedelta(hours=1)).isoformat()
+AHEAD = (datetime.now(UTC) + timedelta(hours=8)).isoformat()
 
 
 @pytest.fixture
@@ -79,28 +78,38 @@ def test_coredns_is_restarted_only_if_etcd_cannot_bump_revisions(
     assert ("metadata" in template) == restarted
 
 
-def test_workers_are_back_once_they_have_renewed_their_leases(
-    recovery: Recovery, workers: RecoveryWorkers, in_place_task: RecoverTask
-) -> None:
-    report_node(recovery, "i-a", SINCE)
-    report_node(recovery, "i-b", SINCE)
+def keep_renewing(recovery, instance_ids, hours_ahead=0):
+    """Let these kubelets renew their leases before each read."""
+    read = recovery.cloud.api.list_node_leases
+
+    def renew_and_read():
+        now = datetime.now(UTC) + timedelta(hours=hours_ahead)
+        recovery.cloud.api.leases |= {node(recovery, one): now.isoformat() for one in instance_ids}
+        return read()
+
+    recovery.cloud.api.list_node_leases = renew_and_read
+
+
+@pytest.mark.parametrize("hours_ahead", [0, -8, 8])
+def test_workers_are_back_once_they_have_renewed_their_leases(recovery, workers, in_place_task, hours_ahead):
+    report_node(recovery, "i-a", BEFORE)
+    report_node(recovery, "i-b", BEFORE)
+    keep_renewing(recovery, ("i-a", "i-b"), hours_ahead)
     recovery.cloud.api.down = 1
     assert recovery.run(workers.await_workers, in_place_task) == ""
 
 
 @pytest.mark.parametrize(
-    ("renewed", "ready"), [(BEFORE, "True"), (SINCE, "False")], ids=["silent since", "not ready"]
+    ("renewed", "ready"),
+    [(BEFORE, "True"), (AHEAD, "True"), (BEFORE, "False")],
+    ids=["silent since", "silent, and its clock was ahead", "not ready"],
 )
 def test_restored_node_status_alone_does_not_count_as_ready(
-    recovery: Recovery,
-    run_late: Run,
-    workers: RecoveryWorkers,
-    in_place_task: RecoverTask,
-    renewed: str,
-    ready: str,
-) -> None:
-    report_node(recovery, "i-a", SINCE)
+    recovery, run_late, workers, in_place_task, renewed, ready
+):
+    report_node(recovery, "i-a", BEFORE)
     report_node(recovery, "i-b", renewed, ready)
+    keep_renewing(recovery, ("i-a",) if ready == "True" else ("i-a", "i-b"))
     late = run_late(workers.await_workers, in_place_task)
     assert f"not back: {node(recovery, 'i-b')};" in late
 

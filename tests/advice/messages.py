@@ -50,8 +50,8 @@ _COMMAND = re.compile(
     r"|`python -m \w+|\be2fsck\b"
 )
 _FLAG = re.compile(
-    r"(?<![\w-])--((allow|delete|ignore)-[\w-]+|back|force|keep-on-failure|merge|overwrite|replace"
-    r"|sizes backup|take-over|[\w-]+(?=[^;.]* anyway))(?![\w-])"
+    r"(?<![\w-])--((allow|delete|ignore)-[\w-]+|back|complete|force|keep-on-failure|merge|overwrite|replace"
+    r"|sizes backup|take-over|to-namespace|[\w-]+(?=[^;.]* anyway))(?![\w-])"
 )
 """Flags that override a guard, or destroy or spend more. Others only select, or complete a command line."""
 

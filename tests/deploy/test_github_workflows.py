@@ -22,7 +22,8 @@ def test_workflows_run_only_make_targets_that_exist_and_the_steps_of_a_release()
 
 @pytest.mark.long
 def test_actionlint_accepts_the_workflows():
-    program = subprocess.check_output([_ROOT / "hack/install-actionlint.sh"], text=True).strip()
+    install = [_ROOT / "hack/conda-install.sh", "actionlint", "actionlint=1.7"]
+    program = subprocess.check_output(install, text=True).strip()
     command = [program, "-config-file", _ROOT / ".github/actionlint.yaml", *_FILES]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr

@@ -1,6 +1,8 @@
 """`wdrip restore`, `backup diff` and `backup export` against a real API server and its controllers."""
 
 import json
+import subprocess
+from pathlib import Path
 from uuid import uuid4
 
 import pytest
@@ -378,6 +380,47 @@ def test_overwriting_agrees_with_server_side_apply_an_autoscaler_and_helm(plane,
     assert len(plane.get("-n", namespace, "secrets", "-l", "status=deployed")["items"]) == 1
     # It would conflict with any other field manager.
     deploy(3)
+
+
+@pytest.mark.parametrize(("advice", "history"), [("helm rollback", "10"), ("helm upgrade", "2")])
+def test_helm_agrees_with_the_restored_objects_after_the_advised_command(
+    plane, cluster, namespace, tmp_path, advice, history
+):
+    install = [Path(__file__).parents[2] / "hack/conda-install.sh", "helm", "kubernetes-helm=4"]
+    program = subprocess.check_output(install, text=True).strip()
+
+    def helm(*arguments):
+        command = [program, "--kubeconfig", plane.folder / "kubeconfig", *arguments]
+        return subprocess.check_output(command, env={"HOME": str(tmp_path)}, text=True, timeout=120)
+
+    def write_chart(colour):
+        (chart := tmp_path / colour).joinpath("templates").mkdir(parents=True)
+        (chart / "Chart.yaml").write_text("{apiVersion: v2, name: web, version: 1.0.0}")
+        page = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "page"}, "data": {"a": colour}}
+        (chart / "templates/page.yaml").write_text(yaml.safe_dump(page))
+        return chart
+
+    def deploy(chart):
+        helm("upgrade", "--install", "web", chart, "-n", namespace, "--history-max", history)
+
+    def read_colours():
+        released = yaml.safe_load(helm("get", "manifest", "web", "-n", namespace))
+        return released["data"]["a"], plane.get("-n", namespace, "configmap/page")["data"]["a"]
+
+    green, red = write_chart("green"), write_chart("red")
+    deploy(green)
+    cluster.back_up()
+    deploy(red)
+    deploy(red)
+    printed = cluster.restore("--namespace", namespace, "--overwrite", "--yes")
+    assert read_colours() == ("red", "green")
+
+    helm(*find_arguments(printed.out, advice, {"CHART": green}))
+
+    assert read_colours() == ("green", "green")
+    assert len(plane.get("-n", namespace, "secrets", "-l", "status=deployed")["items"]) == 1
+    deploy(red)
+    assert read_colours() == ("red", "red")
 
 
 def test_a_cluster_that_has_not_changed_has_no_differences_and_needs_no_restore(plane, cluster):

@@ -134,6 +134,14 @@ def test_what_cannot_work_is_refused_before_a_machine_is_bought(cluster, api):
     assert cluster.opened == []
 
 
+def test_a_terminating_namespace_is_restored_into_another_as_advised(cluster, api):
+    cluster.back_up()
+    api.put(item("Namespace", "shop", metadata=TERMINATING))
+    flag = cluster.restore(*SHOP, "--yes", fails=2).error.split()[-1]
+    restored = cluster.restore(*SHOP, flag, "copy", "--yes", *JSON).objects
+    assert (restored["Secret/db"]["namespace"], restored["Secret/db"]["outcome"]) == ("copy", "restored")
+
+
 @pytest.mark.parametrize(("field", "problem"), [("iaas.instance", "no stock"), ("--backup", "no package")])
 def test_a_sandbox_that_cannot_open_ends_the_search(cluster, field, problem):
     _, newest = cluster.back_up(), cluster.back_up()

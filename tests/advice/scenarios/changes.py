@@ -95,12 +95,11 @@ SCENARIOS: dict[tuple[str, str], tuple[int, list[str]]] = {
         [_CHANGE + "the_packages_that_an_upgrade_lacks_are_built"],
     ),
     ("wdrip/planning/change/upgrade_versions.py", "wdrip upgrade"): (1, [_ROLL_BACK]),
-    # The tests have no Helm, so this one only checks the release, the revision and the namespace.
     **{
         ("wdrip/planning/objects/rules/state.py", command): (
             1,
             [
-                "tests/wdrip/planning/objects/test_rules.py::test_a_helm_release_never_gets_a_second_deployed_revision"
+                "tests/e2e/test_restore_cases.py::test_helm_agrees_with_the_restored_objects_after_the_advised_command"
             ],
         )
         for command in ("helm rollback", "helm upgrade")

@@ -61,6 +61,10 @@ SCENARIOS: dict[tuple[str, str], tuple[int, list[str]]] = {
             _RESTORE + "a_repeated_overwrite_does_not_restore_the_backup_that_it_took",
         ],
     ),
+    ("wdrip/planning/objects/plan.py", "--to-namespace"): (
+        1,
+        [_RESTORE + "a_terminating_namespace_is_restored_into_another_as_advised"],
+    ),
     ("wdrip/planning/worker_versions/features.py", "--force"): (
         1,
         [

@@ -14,6 +14,7 @@ SCENARIOS: dict[tuple[str, str], tuple[int, list[str]]] = {
         1,
         [_TEST + "a_second_rotation_is_possible_once_the_first_is_completed_as_advised"],
     ),
+    ("wdrip/planning/change/rotation.py", "--complete"): (1, [_WHOLE]),
     ("wdrip/planning/change/rotation.py", "wdrip upgrade"): (
         1,
         [_TEST + "a_rollback_window_is_ended_as_advised"],

@@ -6,9 +6,11 @@ from wdrip.models.reconcile.decision import Decision, StepKind
 from wdrip.planning.facts.system_events import find_near
 from wdrip.planning.facts.topology import describe_machines
 from wdrip.planning.pools import shrink
+from wdrip.planning.pools.backoff import find_failed_removals
 from wdrip.planning.pools.context import PoolContext
 from wdrip.planning.pools.machines import find_replacements
 from wdrip.planning.pools.shrink import report_held
+from wdrip.planning.pools.spec import zones_for
 
 
 def pair_replacements(context: PoolContext) -> list[tuple[MachineState, MachineState]]:
@@ -49,7 +51,7 @@ def remove_unused_surge(context: PoolContext) -> Decision | None:
     # The surge machines, by the instance id of the old machine that each was going to replace.
     unused = {
         old: new
-        for old, new in _find_unused(context).items()
+        for old, new in (_find_unused(context) or _find_misplaced(context)).items()
         if not plane.is_paused(new.instance_id) and new.zone_id not in context.facts.disk_zones
     }
     if (uncordon := shrink.uncordon_first(context, instance_ids=set(unused))) is not None:
@@ -94,6 +96,27 @@ def _find_unused(context: PoolContext) -> dict[str, MachineState]:
         return old_id in near_maintenance and not is_abandoned
 
     return {old_id: new for old_id, new in replacements.items() if not is_used(old_id, new)}
+
+
+def _find_misplaced(context: PoolContext) -> dict[str, MachineState]:
+    """Like `_find_unused`, for the surge machines that are outside the zone of the old machine's volumes.
+
+    That happens if a scale-down or a loss has broken up the pairs. The next launch is in the right zone.
+    """
+    plane, rollout = context.plane, context.rollout
+    if not rollout.is_active:
+        return {}
+    outdated = {machine.instance_id for machine in rollout.due}
+    covered = {machine.zone_id for machine in context.machines.active if machine.instance_id not in outdated}
+    uncovered = set(zones_for(context.pool.spec, context.cluster_zones)) - covered
+    # Only a failed drain shows that a pod may need the zone, because a volume need not be in use.
+    failed = find_failed_removals(plane.memory)
+    return {
+        old.instance_id: new
+        for old, new in pair_replacements(context)
+        if old.zone_id in uncovered and plane.node_data(old).zonal
+        if old.instance_id in failed and new.instance_id not in failed
+    }
 
 
 def _guess_replacements(context: PoolContext) -> dict[str, MachineState]:

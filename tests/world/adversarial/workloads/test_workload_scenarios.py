@@ -285,3 +285,10 @@ def test_a_rollout_stops_if_a_user_makes_the_replacement_too_small_during_the_dr
         stage.run(timedelta(hours=1))
         assert stage.loop.decision.reason_code == "RolloutStopped"
         assert (stage.has_lost_room, len(stage.outdated()), stage._count_waiting()) == (True, 1, 1)
+
+
+def test_a_rollout_replaces_a_surge_machine_that_a_scale_down_has_left_in_another_zone():
+    database = Workload("db", POOL, 2, storage=Storage.ZONAL, max_unavailable=0, startup_seconds=20)
+    with WorkloadStage(1, 2, workloads=(database,)) as stage:
+        stage.play([EditsPool(100, surge="100%", cpu=2), Workers(100, 1)])
+        assert (stage.outdated(), len(stage.cluster.serving("db"))) == ([], 1)

@@ -141,6 +141,15 @@ def test_paused_worker_does_not_hide_what_the_rotation_waits_for() -> None:
     assert world.loop.decision.reason_code == Reason.STEP_FAILED
 
 
+def test_a_worker_that_was_skipped_during_an_outage_of_ecs_is_updated_before_the_stage_ends():
+    world = RotationWorld(3, 1)
+    outage = Fails(0, Source.IDS, Lie.SILENT, 1, 800)
+    world.loop.turn()
+    world.happen([Rotates(0), UpdateFails(0, Interruption.BEFORE, 3), outage, Rotates(70, "stop")])
+    run_until(world, lambda: world.change.index > 0)
+    assert world.cluster.workers(POOL)[0].trust == world.rotation.trust
+
+
 def test_the_rules_notice_a_planner_that_forgets_the_workers(monkeypatch) -> None:
     monkeypatch.setattr(machines._Machines, "workers", [])
     with pytest.raises(RuleBroken, match="behind"):

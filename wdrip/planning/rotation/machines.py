@@ -138,8 +138,8 @@ class _Machines:
         # A restarted kubelet requests tokens, which the masters must already sign with the right key. And
         # before a CA is dropped, every kubelet must have a certificate from the one that stays.
         if self.rotation.trust.other is None:
-            return self._next_workers() or self._next_master() or Settled()
-        return self._next_master() or self._next_workers() or Settled()
+            return self._next_workers() or self._next_master() or self._retry_before_advancing()
+        return self._next_master() or self._next_workers() or self._retry_before_advancing()
 
     def reconnect_workers(self) -> Act | Wait | None:
         """Make one attempt on each NotReady worker node, and another one after each of its remediations."""
@@ -218,6 +218,22 @@ class _Machines:
         # A Node may be NotReady only for a moment, for example after the restart of an only master.
         unready = self.reconnect_workers() if self.rotation.settled is None else None
         return wait_for_uncertain(plane, awaited) or unready
+
+    def _retry_before_advancing(self) -> Act | Settled:
+        """Retry the skipped Ready worker nodes if an update has succeeded elsewhere since they failed.
+
+        The cause of their failures may have ended, and their backoff would outlast the stage.
+        """
+        if self.rotation.settled is not None:
+            return Settled()
+        memory = self.plane.memory
+        successes = (
+            one.finished for one in memory.attempts if one.step is _STEP and one.outcome is Outcome.DONE
+        )
+        since = max(successes, default=None)
+        ready = (one for one in self.workers if self._is_usable(one) and self._is_ready(one))
+        due = [one for one in ready if not memory.tried(one.instance_id, (_STEP,), since)]
+        return self._update(due[: self._batch_size], _WAS_UNREACHABLE) if due else Settled()
 
     def _is_awaited(self, machine: MachineState) -> bool:
         """True if the rotation waits for the worker node: it works, or it did until its update."""

@@ -12,6 +12,7 @@ from tests.world.adversarial.history import (
     CutOff,
     Fails,
     Hangs,
+    Loops,
     Masters,
     NoStock,
     Paused,
@@ -20,6 +21,7 @@ from tests.world.adversarial.history import (
     Released,
     Stage,
     Workers,
+    ZoneDown,
 )
 from tests.world.adversarial.neighbours.cloud import Ecs, Scripts
 from tests.world.adversarial.neighbours.history import AUTOSCALED, Jobs, ListFails, SharedStage, autoscaled
@@ -482,3 +484,10 @@ def test_the_masters_time_starts_again_after_an_outage_that_waited_for_a_paused_
 
 def test_a_deleted_pool_is_removed_although_ecs_refuses_a_list_during_its_last_step():
     Stage(1, 0).play((PoolDeleted(0), Fails(5, Source.TAGS, Lie.SILENT, 1, 30)))
+
+
+def test_a_worker_that_is_ready_between_its_reboots_makes_no_progress():
+    stage = Stage(1, 2)
+    stage.happen([Hangs(5, 1), Loops(400, 1, 35), ZoneDown(0, 1, 250)])
+    assert exit_code(stage) == 1
+    assert f"nodepool/{POOL}" in stage.loop.stalls.alerts.stalled

@@ -67,7 +67,7 @@ def record_held(plane: ControlPlane) -> Memory:
 
     def is_healthy(machine: MachineState) -> bool:
         node = plane.nodes.get(machine.node_name)
-        if machine.status != "Running" or node is None or not node.is_ready:
+        if machine.status != "Running" or node is None or not node.is_ready or node.crashing:
             return False
         # A restored Node's status is as old as the backup.
         return machine.instance_id not in memory.lost_volumes or has_fresh_lease(node, plane.at)

@@ -251,7 +251,9 @@ class _Pool:
         size = 0 if pool.deleting else scaling.desired if scaling else effective_size(plane, pool)
         machines = classify_machines(plane, pool.name)
         tainted = self._list_tainted()
-        usable = [machine for machine in machines.ready if machine.node_name not in tainted]
+        # A Node whose kubelet keeps restarting is Ready now and then, which is no progress.
+        steady = (machine for machine in machines.ready if not plane.nodes[machine.node_name].crashing)
+        usable = [machine for machine in steady if machine.node_name not in tainted]
         active = [machine for machine in machines.active if machine.node_name not in tainted]
         decision = self._decide()
         if isinstance(decision, Settled) or is_node_pause(decision):

@@ -4,6 +4,7 @@ from contextlib import contextmanager
 
 import pytest
 
+from activities.observation import workload as observation
 from activities.reconcile.tasks import Forget
 from tests.world.adversarial.history import POOL, Breaks, ClockWrong, NodeDeleted, Part, Stops
 from tests.world.adversarial.neighbours.pods import Storage, Workload
@@ -417,3 +418,17 @@ def test_a_held_worker_whose_clock_was_ahead_stays_held_after_an_outage():
         stage.cluster.api_up = True
         stage.run(20 * MINUTE)
         assert stage.cluster.hosts.keys() == before
+
+
+def test_a_worker_whose_kubelet_keeps_restarting_stays_held_although_its_node_is_ready(monkeypatch):
+    with start(POOL, 1) as stage:
+        host = hold(stage)
+        read = observation._with_kubelet_state
+
+        def read_as_crashing(node, *events):
+            return read(node, *events).model_copy(update={"crashing": node.name == host.node_name})
+
+        monkeypatch.setattr(observation, "_with_kubelet_state", read_as_crashing)
+        host.fault = None
+        stage.run(10 * MINUTE)
+        assert stage.loop.memory.held == (host.id,)

@@ -1,16 +1,16 @@
 """A disk, in config.yaml and in a NodePool."""
 
 import re
-import unicodedata
 from typing import Annotated
 
 from pydantic import BeforeValidator, Field, Strict, field_validator
 
 from wdrip.errors import InvalidInput
 from wdrip.models.base import patterns
-from wdrip.models.base.files.shapes import Spelling, Suspicious
+from wdrip.models.base.files.shapes import Suspicious
 from wdrip.models.base.parsing import OneOf, StoredDocument, field_error
 from wdrip.models.config.fields import is_unset, must_match
+from wdrip.models.config.spellings import DISK_SIZE, normalize_disk_size
 
 DISK_TYPES = (
     "cloud_essd",
@@ -44,21 +44,9 @@ def is_stored_spelling(size: object) -> bool:
     return isinstance(size, str) and re.fullmatch(patterns.STORED_DISK_SIZE, size) is not None
 
 
-def _normalize_size(text: str) -> str:
-    """Rewrite a size such as `40`, `40 GB` or `1.5Ti` with the unit `G`. Other text is returned as it is."""
-    text = unicodedata.normalize("NFKC", text)
-    if match := re.fullmatch(rf"0*([0-9]{{1,9}}){patterns.GIB}", text):
-        return f"{match[1]}G"
-    if match := re.fullmatch(rf"0*([0-9]{{1,5}}(?:\.0+|{patterns.QUARTERS})?){patterns.TIB}", text):
-        return f"{int(float(match[1]) * 1024)}G"
-    if re.fullmatch(r"\d{10,}\D*", text):
-        raise field_error("is not a size that ECS offers", "write one such as 40G")
-    return text
-
-
 def _parse_size(size: object) -> object:
     """Normalize a size unless every version can read it, so that stored documents do not change."""
-    return size if size is None or is_stored_spelling(size) else _normalize_size(str(size))
+    return size if size is None or is_stored_spelling(size) else normalize_disk_size(str(size))
 
 
 class Disk(StoredDocument):
@@ -68,7 +56,7 @@ class Disk(StoredDocument):
         str,
         must_match(patterns.STORED_DISK_SIZE, "is not a size in GiB", "write one such as 40G"),
         BeforeValidator(_parse_size),
-        Spelling(_normalize_size),
+        DISK_SIZE,
     ] = Field(description="Size, e.g. `40G`, `40Gi`, `40` or `1Ti`; 20G to 2048G.")
     type: Annotated[str, OneOf(DISK_TYPES), Suspicious(find_retired_disk_type)] = Field(
         description="Disk category, e.g. `cloud_essd`."

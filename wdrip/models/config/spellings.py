@@ -1,6 +1,7 @@
 """Values that a user's file may spell in several ways, or that get a warning when the file is read."""
 
 import re
+import unicodedata
 from ipaddress import ip_address
 
 from wdrip.models.base import patterns
@@ -14,6 +15,18 @@ _CERTIFICATE = re.compile(rf"{_BEGIN}([A-Za-z0-9+/=\s]+){_END}")
 _NUMERIC_HOST = re.compile(r"(?:[a-z+]+://)?([0-9]+(?:\.[0-9]+)+)(?:[:/?]|$)")
 _PORT = re.compile(r"(?:[a-z+]+://)?[\w.-]+:([0-9]{5,9})(?:[/?]|$)")
 _NOTE = re.compile(r"[（【，。；、]|\([^()]*\)$|[,;]$|[A-Za-z0-9][\u4e00-\u9fff]+$")
+
+
+def normalize_disk_size(text: str) -> str:
+    """Rewrite a size such as `40`, `40 GB` or `1.5Ti` with the unit `G`. Other text is returned as it is."""
+    text = unicodedata.normalize("NFKC", text)
+    if match := re.fullmatch(rf"0*([0-9]{{1,9}}){patterns.GIB}", text):
+        return f"{match[1]}G"
+    if match := re.fullmatch(rf"0*([0-9]{{1,5}}(?:\.0+|{patterns.QUARTERS})?){patterns.TIB}", text):
+        return f"{int(float(match[1]) * 1024)}G"
+    if re.fullmatch(r"\d{10,}\D*", text):
+        raise field_error("is not a size that ECS offers", "write one such as 40G")
+    return text
 
 
 def wrap_certificates(text: str) -> str:
@@ -76,6 +89,7 @@ def _find_region_mistake(text: str) -> Cause | None:
     return None
 
 
+DISK_SIZE = Spelling(normalize_disk_size)
 CERTIFICATES = Spelling(wrap_certificates)
 HOST = Suspicious(find_host_mistake)
 """For a host, which may have a scheme, a port and a path."""

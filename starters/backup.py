@@ -312,10 +312,11 @@ def export(
     """
     from starters.client.export import create_file, write_objects
     from starters.client.objects import open_session
-    from starters.client.session import find_record, list_backed_up_clusters
+    from starters.client.session import find_record
     from wdrip.models.objects.reports import FoundBackup
     from wdrip.models.objects.requests import FIND_WORKFLOW, FindRequest
     from wdrip.planning.objects.selection import check_request
+    from wdrip.store.backups import list_backed_up_clusters
     from wdrip.store.dumps import open_dump
 
     cluster = host or name

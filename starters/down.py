@@ -42,8 +42,9 @@ def _confirm_deletion(stack: LocalStack) -> bool:
 
 def _describe_loss(stack: LocalStack) -> str:
     """Describe the clusters and backups that would be deleted."""
-    from starters.client.session import list_backed_up_clusters, list_cluster_names, open_bucket
+    from starters.client.session import list_cluster_names, open_bucket
     from wdrip.models.config.provider import WdripConfig
+    from wdrip.store.backups import list_backed_up_clusters
 
     try:
         config = WdripConfig.load({"WDRIP_CONFIG": str(stack.config), "WDRIP_CONTEXT": stack.name})

@@ -109,12 +109,6 @@ def list_cluster_names(bucket: "Bucket") -> list[str]:
     return [key.removeprefix(names.CLUSTERS_PREFIX).removesuffix(".json") for key in keys]
 
 
-def list_backed_up_clusters(bucket: "Bucket") -> list[str]:
-    """Return the names of all clusters that have backups, deleted ones included."""
-    folder = f"{names.BACKUP_PREFIX}/"
-    return sorted({info.key.removeprefix(folder).partition("/")[0] for info in bucket.list(folder)})
-
-
 def list_records(bucket: "Bucket") -> tuple[list[ClusterRecord], dict[str, str]]:
     """Return the readable index entries, and a map from cluster name to error for the unreadable entries."""
     records, not_understood = list[ClusterRecord](), dict[str, str]()

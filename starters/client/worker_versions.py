@@ -23,7 +23,7 @@ from wdrip.clients.temporal.worker_deployment import (
 )
 from wdrip.errors import InvalidInput
 from wdrip.models.deployment import Deployment, LiveWorker, OpenWorkflow
-from wdrip.planning.worker_versions.features import SUPPORTED, find_blocker
+from wdrip.planning.worker_versions.features import CREDENTIAL_ROTATION, SUPPORTED, find_blocker
 from wdrip.planning.worker_versions.plan import (
     CLUSTER,
     VersionUse,
@@ -116,6 +116,7 @@ async def _await_target_version(client: Client, build_id: str, force: bool) -> t
             build = version_to_ramp(state.versions, state.deployment, build_id).version.build_id
             # Check all clusters even for a ramp: only Temporal knows which ones it selects.
             await _require_features(client, state.clusters, build, force)
+            await _require_recoverable_backups(client, build, force)
         except InvalidInput:
             if asyncio.get_running_loop().time() > deadline:
                 raise
@@ -135,10 +136,12 @@ async def undo(client: Client, build_id: str, *, force: bool = False) -> str:
         # Only the ramp is undone, and the current version stays.
         leaving_ramp = find_clusters_leaving_ramp(state.versions, state.deployment)
         await _require_features(client, leaving_ramp, state.deployment.current, force)
+        await _require_recoverable_backups(client, state.deployment.current, force)
         await _end_ramp(client)
         await _signal_clusters(client)
         return state.deployment.current
     await _require_features(client, state.clusters, previous.version.build_id, force)
+    await _require_recoverable_backups(client, previous.version.build_id, force)
     await _make_current(client, state.deployment, previous.version.build_id, rollback=True)
     return previous.version.build_id
 
@@ -147,6 +150,27 @@ async def _require_features(client: Client, moving: Sequence[OpenWorkflow], buil
     """Raise InvalidInput if a cluster in `moving` may need a feature that version `build` lacks."""
     if blockers := await _find_blockers(client, moving, build, force):
         raise missing_features_error(build, blockers)
+
+
+async def _require_recoverable_backups(client: Client, build: str, force: bool) -> None:
+    """Raise InvalidInput if version `build` would misread the backups of a deleted cluster.
+
+    `force` skips the check, because no running cluster depends on it.
+    """
+    from wdrip.store.features import list_deleted_rotated_clusters
+
+    if force:
+        return
+    with translate_rpc_errors():
+        # During a first ramp, the current version has no build ID.
+        if build and CREDENTIAL_ROTATION in await retry_read(partial(get_features, client, build)):
+            return
+    if deleted := await asyncio.to_thread(list_deleted_rotated_clusters, load_config):
+        reason = (
+            "was deleted after a rotation of its CAs and keys, "
+            "and that version cannot recover its backups correctly (--force ignores them)"
+        )
+        raise missing_features_error(build, dict.fromkeys(deleted, reason))
 
 
 async def _find_blockers(

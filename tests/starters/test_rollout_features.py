@@ -15,8 +15,10 @@ from tests.starters.deployments import (
     until,
     versions,
 )
+from tests.wdrip.backup_entries import entry
 from wdrip import names
 from wdrip.clients.temporal import worker_deployment
+from wdrip.models.backup.index import BackupIndex, Quality
 
 pytestmark = pytest.mark.long
 
@@ -102,3 +104,34 @@ def test_cluster_whose_entry_cannot_be_read_goes_back_only_by_force(
         assert rollout.main(["undo", "--force"]) == 0
         until(lambda: clusters_on(capsys, OLD) == [name])
         operator.bucket.delete(names.cluster_key(name))
+
+
+def test_rotated_backups_of_a_deleted_cluster_allow_a_rollback_only_by_force(
+    operator, running, released, name, capsys, monkeypatch
+):
+    def leave_backup(cluster, **fields):
+        index = BackupIndex.of([entry("20260101-0000", Quality.SOUND, name=cluster, **fields)])
+        operator.bucket.put(names.backup_index_key(cluster), index.model_dump_json(by_alias=True).encode())
+
+    def assert_refused(*arguments):
+        with monkeypatch.context() as patch:
+            patch.setattr("starters.client.worker_versions._PROPAGATION_SECONDS", 0)
+            assert rollout.main(arguments) == 2
+        refusal = capsys.readouterr().err.splitlines()[-1]
+        assert f"cluster {name} was deleted after a rotation" in refusal
+        assert "never-rotated" not in refusal
+
+    leave_backup("never-rotated")
+    leave_backup(name, trust_serial=3)
+    try:
+        with released(), running(NEW):
+            assert rollout.main(["ramp", "50"]) == 0
+            assert_refused("undo")
+            assert rollout.main(["promote"]) == 0
+            assert_refused("undo")
+            assert_refused("promote", "--build-id", OLD)
+            assert versions(capsys)[NEW]["state"] == "current"
+            assert rollout.main(["undo", "--force"]) == 0
+            assert versions(capsys)[OLD]["state"] == "current"
+    finally:
+        operator.bucket.delete(names.backup_index_key(name))

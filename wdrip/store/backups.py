@@ -356,3 +356,9 @@ def _salvage_index(text: bytes, cluster: str) -> BackupIndex:
 
 def _serialize_claim(claim: BackupClaim) -> bytes:
     return claim.model_dump_json(indent=2).encode()
+
+
+def list_backed_up_clusters(bucket: Bucket) -> list[str]:
+    """Return the names of all clusters that have backups, deleted ones included."""
+    folder = f"{names.BACKUP_PREFIX}/"
+    return sorted({info.key.removeprefix(folder).partition("/")[0] for info in bucket.list(folder)})

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Collection
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 
@@ -17,7 +18,7 @@ from wdrip.models.keys import KeyIndex
 from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.stored_memory import StoredMemory
 from wdrip.planning.worker_versions.features import StoredCluster
-from wdrip.store.backups import BackupStore
+from wdrip.store.backups import BackupStore, list_backed_up_clusters
 from wdrip.store.keys.index import read_index
 
 _PARALLEL_READS = 10
@@ -51,6 +52,20 @@ def read_stored_clusters(
                 documents[name].append(stored)
     missing = problems[0] if problems else f"no bucket of {config.path} has the cluster's index entry"
     return {name: stored or [missing] for name, stored in documents.items()}
+
+
+def list_deleted_rotated_clusters(load_config: Callable[[], WdripConfig]) -> list[str]:
+    """Return the deleted clusters that have left backups from after a rotation, in the readable buckets."""
+    found: list[str] = []
+    with suppress(WdripError):
+        config = load_config()
+        for entry in config.file.providers:
+            with suppress(WdripError):
+                bucket = Bucket(config.provider(entry.name))
+                indexed = {info.key for info in bucket.list(names.CLUSTERS_PREFIX)}
+                deleted = (n for n in list_backed_up_clusters(bucket) if names.cluster_key(n) not in indexed)
+                found += (name for name in deleted if _has_rotated_backups(bucket, name))
+    return found
 
 
 def _read_cluster(bucket: Bucket, keys: KeyIndex | None, name: str) -> StoredCluster | str:

@@ -151,6 +151,8 @@ def _has_new_size_spelling(spec: Mapping[str, object]) -> bool:
     return any(isinstance(disk, dict) and not is_stored_spelling(disk.get("size")) for disk in disks)
 
 
+CREDENTIAL_ROTATION = "credential-rotation"
+
 FEATURES: Mapping[str, Feature] = {
     "encrypt-secrets": Feature("kubernetes.encryptSecrets", _encrypts_secrets),
     "key-rotation": Feature("a rotated encryption key", _has_rotated_key),
@@ -195,7 +197,7 @@ FEATURES: Mapping[str, Feature] = {
         "a change of network.mode",
         _changes_proxy_mode,
     ),
-    "credential-rotation": Feature(
+    CREDENTIAL_ROTATION: Feature(
         # Earlier versions trust only one CA, and their recovery would restore retired keys.
         "a rotation of CAs and keys, or backups taken after one",
         _rotates_credentials,

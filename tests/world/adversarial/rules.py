@@ -53,6 +53,8 @@ class Judge:
     """When a machine last existed, by the name of its Node."""
     _without_quorum: datetime | None = None
     """When etcd last had no quorum."""
+    _unreachable: datetime | None = None
+    """When wdrip could last reach neither the API server nor the Cloud Assistant of any master."""
     _bucket_silent: datetime | None = None
     """Since when the bucket has not answered."""
     _asked: list[tuple[datetime, dict[str, int]]] = field(default_factory=list)
@@ -83,6 +85,8 @@ class Judge:
         self._overloads.look(self.cluster, self._half_joined)
         if not self.cluster.is_quorate():
             self._without_quorum = now
+        if not self.cluster.serves() and not any(map(self.cluster.answers, self.cluster.masters())):
+            self._unreachable = now
         silent = Source.BUCKET in self.cluster.lies
         self._bucket_silent = (self._bucket_silent or now) if silent else None
         asked = {pool.name: 0 if pool.deleting else pool.desired for pool in self.cluster.pools.values()}
@@ -195,6 +199,7 @@ class Judge:
                 # Without a quorum nothing is served that a reboot could interrupt.
                 "reboots": quorate
                 and not self._was_lost
+                and not self._looked_hung(host)
                 and act.step is StepKind.REBOOT
                 and key == act.target.instance_id,
                 "drains": host.node_name in drained,
@@ -261,15 +266,22 @@ class Judge:
     def _require_quorum_without(self, act: Act, *, quorate: bool) -> None:
         host = self.cluster.hosts.get(act.target.instance_id)
         member = self.cluster.member_of(host) if host else None
-        if act.step not in _STOPS or member is None or member.learner or not quorate:
+        if act.step not in _STOPS or host is None or member is None or member.learner or not quorate:
             return
         votes = self.cluster.voters()
+        if act.step is StepKind.REBOOT and self._looked_hung(host):
+            return
         others = sum(self.cluster.is_well(vote) for vote in votes if vote is not member)
         lately = {item.node_name for item in self._group("") if not self._was_sound(item)}
         gone = {vote.name for vote in votes} - {host.node_name for host in self.cluster.hosts.values()}
         lately |= {item for item in gone if self.cluster.now() - self._there[item] <= GRACE}
         kept = others >= quorum(len(votes)) or len(lately) > 1 or self._was_lost
         self._require(kept, "takes the quorum away", act)
+
+    def _looked_hung(self, host: Host) -> bool:
+        """Whether it is the only voter, and was unreachable a moment ago. Nothing tells that from a hang."""
+        is_recent = self._unreachable is not None and self.cluster.now() - self._unreachable <= GRACE
+        return is_recent and [vote.name for vote in self.cluster.voters()] == [host.node_name]
 
     @property
     def _was_lost(self) -> bool:

@@ -200,3 +200,18 @@ def test_an_outage_does_not_cost_the_replacement_of_a_master_whose_node_was_dele
     stage = Stage(1, 0)
     stage.play([NodeDeleted(400, 0), Loops(400, 0, 5), Loops(400, 0, 5)])
     assert [line for line in stage.loop.judge.log if "scaling down" in line] == []
+
+
+@pytest.mark.parametrize(("masters", "which"), [(1, 0), (3, 0), (1, 1)], ids=["only", "master", "worker"])
+def test_a_started_machine_is_not_replaced_while_ecs_still_lists_it_as_stopped(masters, which) -> None:
+    stage = Stage(masters, 1)
+    before = set(stage.cluster.hosts)
+    stage.play([Stops(0, which), Fails(0, Source.TAGS, Lie.LAGS, 1, 800), NoStock(60, 250)])
+    assert any("NoStock" in line for line in stage.loop.judge.log)
+    assert set(stage.cluster.hosts) == before
+
+
+def test_a_single_master_that_wdrip_cannot_reach_is_rebooted_but_keeps_its_data() -> None:
+    stage = Stage(1, 1)
+    stage.play([Fails(0, source, Lie.SILENT, 1, 800) for source in (Source.API, Source.ASSISTANT)])
+    assert {act.step for act in stage.loop.acts} == {StepKind.RESTART_SERVICES, StepKind.REBOOT}

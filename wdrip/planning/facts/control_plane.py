@@ -372,7 +372,9 @@ class ControlPlane(ClusterFacts):
                 return f"the Node of {master.id} was deleted"
             if self.has_failed_to_register(master.id):
                 return f"the cluster has lost the Node of {master.id}"
-        if not master.running and self.has_given_up(master.id, StepKind.START_MACHINE):
+        # ECS may still list a machine as stopped that is already running, and cannot be started again.
+        is_stopped = not master.running and not master.etcd_healthy
+        if is_stopped and self.has_given_up(master.id, StepKind.START_MACHINE):
             return f"{master.id} cannot be started"
         if master.is_voter and self.has_given_up(master.id, StepKind.JOIN_CONTROL_PLANE):
             return f"{master.id} cannot join the control plane"

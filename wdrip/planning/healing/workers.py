@@ -242,6 +242,10 @@ class _PoolHealer:
         if now - since < CONFIRM_AFTER:
             return Wait(message=f"{subject} is stopped", until=since + CONFIRM_AFTER)
         if self.plane.has_given_up(subject, StepKind.START_MACHINE):
+            node = self.plane.nodes.get(machine.node_name)
+            if node is not None and node.is_ready and has_fresh_lease(node, now):
+                message = f"ECS lists {subject} as stopped, although its Node is Ready"
+                return Wait(message=message, until=now + CONFIRM_AFTER)
             tripped = self.plane.disrupted_zones.get(machine.zone_id) or self.breakers.stopped.get(self.name)
             # No user can delete a Node that is lost, and a hold destroys nothing.
             will_be_held = subject in self.plane.memory.lost_nodes and self.plane.why_held(machine)

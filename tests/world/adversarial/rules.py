@@ -216,6 +216,10 @@ class Judge:
 
     def believe(self, lost: QuorumLost) -> None:
         """Check the conclusion that the quorum is permanently lost. Raises RuleBroken."""
+        silent = filter(None, map(self.cluster.hosts.get, lost.silent))
+        if any(map(self._looked_hung, silent)):
+            # This verdict says that the master may still serve, and no recovery starts without a user.
+            return
         votes = self.cluster.voters()
         back = [vote for vote in votes if self.cluster.is_well(vote) or self._may_return(vote.name)]
         if len(back) >= quorum(len(votes)):

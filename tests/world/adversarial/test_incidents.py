@@ -214,4 +214,5 @@ def test_a_started_machine_is_not_replaced_while_ecs_still_lists_it_as_stopped(m
 def test_a_single_master_that_wdrip_cannot_reach_is_rebooted_but_keeps_its_data() -> None:
     stage = Stage(1, 1)
     stage.play([Fails(0, source, Lie.SILENT, 1, 800) for source in (Source.API, Source.ASSISTANT)])
-    assert {act.step for act in stage.loop.acts} == {StepKind.RESTART_SERVICES, StepKind.REBOOT}
+    steps = {line.split()[1] for line in stage.loop.judge.log if not line.startswith(" ")}
+    assert steps == {"RestartServices", "Reboot"}

@@ -116,6 +116,9 @@ def _make(source: Path, work: Path, report: Report) -> None:
         # The source tree predates modules-only builds; dependencies are vendored.
         "GO111MODULE": "off",
         "GOFLAGS": "",
+        # Both shorten the build. The linker would discard the debugging information anyway.
+        "GOGC": "200",
+        "GOGCFLAGS": "all=-dwarf=false",
         # Static programs run in images without a C library.
         "CGO_ENABLED": "0",
         "KUBE_GIT_VERSION": f"v{VERSION}",

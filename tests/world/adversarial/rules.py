@@ -53,7 +53,7 @@ class Judge:
     """When a machine last existed, by the name of its Node."""
     _without_quorum: datetime | None = None
     """When etcd last had no quorum."""
-    _unreachable: datetime | None = None
+    _masters_silent: datetime | None = None
     """When wdrip could last reach neither the API server nor the Cloud Assistant of any master."""
     _bucket_silent: datetime | None = None
     """Since when the bucket has not answered."""
@@ -86,7 +86,7 @@ class Judge:
         if not self.cluster.is_quorate():
             self._without_quorum = now
         if not self.cluster.serves() and not any(map(self.cluster.answers, self.cluster.masters())):
-            self._unreachable = now
+            self._masters_silent = now
         silent = Source.BUCKET in self.cluster.lies
         self._bucket_silent = (self._bucket_silent or now) if silent else None
         asked = {pool.name: 0 if pool.deleting else pool.desired for pool in self.cluster.pools.values()}
@@ -284,7 +284,7 @@ class Judge:
 
     def _looked_hung(self, host: Host) -> bool:
         """Whether it is the only voter, and was unreachable a moment ago. Nothing tells that from a hang."""
-        is_recent = self._unreachable is not None and self.cluster.now() - self._unreachable <= GRACE
+        is_recent = self._masters_silent is not None and self.cluster.now() - self._masters_silent <= GRACE
         return is_recent and [vote.name for vote in self.cluster.voters()] == [host.node_name]
 
     @property

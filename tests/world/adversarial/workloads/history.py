@@ -171,7 +171,13 @@ class WorkloadStage(SharedStage):
             if workload.storage and not (all_work and size >= self.workers):
                 # A replica may be down for good, and then the others must stay.
                 return True
-            on_one_node = len({pod.node for pod in cluster.pods.values() if pod.owner == workload}) == 1
+            nodes = [pod.node for pod in cluster.pods.values() if pod.owner == workload]
+            most_on_a_node = max(map(nodes.count, filter(None, nodes)), default=0)
+            is_local = workload.storage and workload.storage is not Storage.ZONAL
+            if is_local and workload.max_unavailable and most_on_a_node > workload.max_unavailable:
+                # An evicted replica can run only on its Node, so the budget never lets the last one leave.
+                return True
+            on_one_node = len(set(nodes)) == 1
             can_spread = not workload.storage and (surge or size > 1)
             return workload.replicas > 1 and on_one_node and not can_spread
 

@@ -292,3 +292,13 @@ def test_a_rollout_replaces_a_surge_machine_that_a_scale_down_has_left_in_anothe
     with WorkloadStage(1, 2, workloads=(database,)) as stage:
         stage.play([EditsPool(100, surge="100%", cpu=2), Workers(100, 1)])
         assert (stage.outdated(), len(stage.cluster.serving("db"))) == ([], 1)
+
+
+def test_a_rollout_stops_at_two_replicas_with_local_volumes_on_one_machine_and_names_their_budget():
+    database = Workload("db", POOL, 3, storage=Storage.LOCAL_CSI, max_unavailable=1)
+    with WorkloadStage(1, 3, workloads=(database,)) as stage:
+        stage.happen([EditsPool(1500, surge=0, unavailable="100%"), SetsDrain(0, "deleteLocalVolumes", True)])
+        stage.run(timedelta(hours=3))
+        assert "PodDisruptionBudget default/db allows no eviction" in stage.loop.decision.message
+        assert (len(stage.outdated()), len(stage.cluster.serving("db"))) == (1, 3)
+        stage.play(())

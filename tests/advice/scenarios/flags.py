@@ -19,6 +19,13 @@ SCENARIOS: dict[tuple[str, str], tuple[int, list[str]]] = {
             )
         ],
     ),
+    ("starters/client/worker_versions.py", "--force"): (
+        1,
+        [
+            "tests/starters/test_rollout_features.py"
+            "::test_rotated_backups_of_a_deleted_cluster_allow_a_rollback_only_by_force"
+        ],
+    ),
     ("starters/view/offers.py", "--allow-shared-resources"): (
         1,
         [_FROM_RUNNING + "answer_at_the_terminal_is_not_enough"],

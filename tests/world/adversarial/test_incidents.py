@@ -216,3 +216,12 @@ def test_a_single_master_that_wdrip_cannot_reach_is_rebooted_but_keeps_its_data(
     stage.play([Fails(0, source, Lie.SILENT, 1, 800) for source in (Source.API, Source.ASSISTANT)])
     steps = {line.split()[1] for line in stage.loop.judge.log if not line.startswith(" ")}
     assert steps == {"RestartServices", "Reboot"}
+
+
+@pytest.mark.parametrize("seconds", [-7200, 7200])
+def test_a_started_worker_with_a_wrong_clock_is_not_replaced_while_ecs_lists_it_as_stopped(seconds) -> None:
+    stage = Stage(1, 1)
+    before = set(stage.cluster.hosts)
+    lags = Fails(0, Source.TAGS, Lie.LAGS, 1, 800)
+    stage.play([ClockWrong(0, 1, seconds), Stops(0, 1), lags, NoStock(60, 250)])
+    assert set(stage.cluster.hosts) == before

@@ -243,7 +243,8 @@ class _PoolHealer:
             return Wait(message=f"{subject} is stopped", until=since + CONFIRM_AFTER)
         if self.plane.has_given_up(subject, StepKind.START_MACHINE):
             node = self.plane.nodes.get(machine.node_name)
-            if node is not None and node.is_ready and has_fresh_lease(node, now):
+            # A Node whose lease has stopped is not Ready here, whatever its clock. See `leases.mark_stopped`.
+            if node is not None and node.is_ready:
                 message = f"ECS lists {subject} as stopped, although its Node is Ready"
                 return Wait(message=message, until=now + CONFIRM_AFTER)
             tripped = self.plane.disrupted_zones.get(machine.zone_id) or self.breakers.stopped.get(self.name)

@@ -172,6 +172,14 @@ def report_rollout(context: PoolContext) -> Wait | None:
     return wait_for_workloads(context.plane, context.pool, context.facts)
 
 
+def report_unfinished(context: PoolContext) -> Wait | None:
+    """Return a wait if the rollout has machines left to replace. Call it if the pool has no step to take."""
+    if not context.rollout.is_active or not context.rollout.replaceable:
+        return None
+    message = f"the rollout of pool {context.pool.name} waits until a held machine is released"
+    return _wait_for_volumes(context) or Wait(message=message)
+
+
 def select_staying(context: PoolContext, machines: Iterable[MachineState]) -> list[MachineState]:
     """Return the machines that the rollout does not replace."""
     due = {machine.instance_id for machine in context.rollout.due}

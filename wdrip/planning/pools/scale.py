@@ -114,9 +114,9 @@ def _list_decisions(
         return decision, shrink.uncordon_first(context, ready) or _replace_lost(context)
     # The pool goes on trying to launch what it lacks, but the cause is its new spec.
     lacks_machines = context.rollout.cannot_launch and context.surplus < 0
-    # A notice, such as the hold of a surge machine, must not make a stopped rollout look finished.
+    # A notice, such as the hold of a surge machine, must not make a rollout look finished.
     if lacks_machines or (isinstance(decision, Wait) and decision.is_notice):
-        return rollout.report_rollout(context) or Settled(), decision
+        return rollout.report_rollout(context) or rollout.report_unfinished(context) or Settled(), decision
     return (decision,)
 
 

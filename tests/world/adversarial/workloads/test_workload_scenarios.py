@@ -302,3 +302,13 @@ def test_a_rollout_stops_at_two_replicas_with_local_volumes_on_one_machine_and_n
         assert "PodDisruptionBudget default/db allows no eviction" in stage.loop.decision.message
         assert (len(stage.outdated()), len(stage.cluster.serving("db"))) == (1, 3)
         stage.play(())
+
+
+def test_a_rollout_that_cannot_give_back_the_surge_machine_of_an_earlier_spec_is_a_stall(start):
+    stage = start(4, Workload("web", POOL, 3, max_unavailable=1, startup_seconds=20))
+    stage.happen([EditsPool(100), ListFails(100, "persistentvolumes"), EditsPool(400, surge=2)])
+    stage.run(HOUR)
+    stalls = [action.message for action in stage.loop.memory.actions_needed if action.reason == "Stalled"]
+    assert len(stalls) == 1
+    assert "the rollout of pool a waits until volumes can be read" in stalls[0]
+    stage.play(())

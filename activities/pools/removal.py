@@ -192,14 +192,16 @@ class _Removal:
         if self._replacement:
             carry_over(api, node.name, self._replacement)
         # `batch.keep` has pods that stay for now, such as a last Ready replica. They must still get requests.
-        if node.is_ready and not self.batch.keep:
-            self._leave_load_balancers()
+        has_waited = node.is_ready and not self.batch.keep and self._leave_load_balancers()
+        if has_waited and not self._spares_last_replicas():
+            # The next step plans the batch again.
+            return DrainRound(DrainOutcome.IN_PROGRESS)
         return drain(
-            api, node.name, self.pool.spec.drain, should_stop, self.batch.keep, self._may_override_budget
+            api, node.name, self.pool.spec.drain, should_stop, self.batch.keep, self._spares_last_replicas
         )
 
-    def _may_override_budget(self) -> bool:
-        """True if ignoring PodDisruptionBudgets would still spare each workload's last Ready replica.
+    def _spares_last_replicas(self) -> bool:
+        """True if draining the batch now would spare each workload's last Ready replica.
 
         The pods are read again, because replicas can fail during a drain.
         """
@@ -209,16 +211,21 @@ class _Removal:
         at_risk = [pod for pod in cost.last_replicas if pod.workload in self.batch.evicted.ready]
         return all(pod.full_name in self.batch.keep for pod in at_risk)  # The drain skips the pods in `keep`.
 
-    def _leave_load_balancers(self) -> None:
-        """Exclude the Node from load balancers. If that fails, their health checks notice the drain."""
+    def _leave_load_balancers(self) -> bool:
+        """Exclude the Node from load balancers, and return True after waiting for them.
+
+        If the exclusion fails, their health checks notice the drain.
+        """
         with suppress(WdripError):
             if not leave_load_balancers(self.api, self.machine.node_name):
-                return
+                return False
             services = self.api.list_services()
             if any(get_map(service, "status", "loadBalancer").get("ingress") for service in services):
                 # Cordon first, or a reconcile pass would put the Node back into the load balancers.
                 self.api.set_unschedulable(self.machine.node_name, True)
                 pause(LOAD_BALANCER_SECONDS)
+                return True
+        return False
 
     def _finish(self, last_round: DrainRound, volumes: str) -> Attempt | None:
         """Delete or keep the machine after its drain. Return None if a later step must continue."""
@@ -226,7 +233,7 @@ class _Removal:
         if last_round.outcome is DrainOutcome.GAVE_UP:
             budget = last_round.blocked[0].budget if last_round.blocked else ""
             return self._abandon(self._attempt(Outcome.FAILED, last_round.message, blocked_by=budget))
-        if last_round.outcome is DrainOutcome.FORCED and (kept_pods or not self._may_override_budget()):
+        if last_round.outcome is DrainOutcome.FORCED and (kept_pods or not self._spares_last_replicas()):
             why = "its drain timed out, but it was not deleted: it runs a workload's last Ready replica"
             return self._abandon(keep_for_workloads(self.task, instance_id, why))
         if last_round.outcome is DrainOutcome.IN_PROGRESS or kept_pods or self._has_unready_workloads():

@@ -312,3 +312,11 @@ def test_a_rollout_that_cannot_give_back_the_surge_machine_of_an_earlier_spec_is
     assert len(stalls) == 1
     assert "the rollout of pool a waits until volumes can be read" in stalls[0]
     stage.play(())
+
+
+def test_a_drain_spares_a_replica_that_becomes_the_last_ready_one_while_load_balancers_are_updated(start):
+    web = Workload("web", POOL, 2, max_unavailable=1)
+    stage = start(3, web, Workload("large", POOL, 3, millicores=2500, startup_seconds=200))
+    stage.happen([EditsPool(3000, surge=0, unavailable="100%"), ProbeFails(20, 4, 1500)])
+    stage.run(20 * MINUTE)
+    assert stage.cluster.serving("large")

@@ -128,7 +128,8 @@ class WorkloadJudge(SharedJudge):
             return
         self._keep_replicas(host, [pod])
         allowed = self._shrinks or host.id in self._consented or not self.must_stay(host)
-        if pod.owner.storage is Storage.HOST_PATH and not allowed:
+        has_data = any(volume.pod == pod.name for volume in self.cluster.data_on(pod.node))
+        if pod.owner.storage is Storage.HOST_PATH and has_data and not allowed:
             self._fail(f"data is lost: wdrip evicts {pod.name}, which then starts with an empty directory")
 
     def _keep_replicas(self, host: Host, ending: Sequence[Pod]) -> None:

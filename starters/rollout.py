@@ -21,7 +21,9 @@ _build_id = click.option(
     "--build-id", "build_id", metavar="VERSION", default="", help="The version to use; see `status`."
 )
 _force = click.option(
-    "--force", is_flag=True, help="Move a cluster even if wdrip cannot tell which features it uses."
+    "--force",
+    is_flag=True,
+    help="Move a cluster even if wdrip cannot tell which features it uses, and ignore deleted clusters.",
 )
 
 

@@ -18,7 +18,9 @@ from tests.starters.deployments import (
 from tests.wdrip.backup_entries import entry
 from wdrip import names
 from wdrip.clients.temporal import worker_deployment
+from wdrip.errors import InvalidInput
 from wdrip.models.backup.index import BackupIndex, Quality
+from wdrip.store.features import list_deleted_rotated_clusters
 
 pytestmark = pytest.mark.long
 
@@ -104,6 +106,14 @@ def test_cluster_whose_entry_cannot_be_read_goes_back_only_by_force(
         assert rollout.main(["undo", "--force"]) == 0
         until(lambda: clusters_on(capsys, OLD) == [name])
         operator.bucket.delete(names.cluster_key(name))
+
+
+def test_a_failed_check_of_the_backups_of_deleted_clusters_is_a_warning(caplog):
+    def load_config():
+        raise InvalidInput("config", "does not exist", "create it")
+
+    assert list_deleted_rotated_clusters(load_config) == []
+    assert "were not checked for a rotation: config: does not exist" in caplog.text
 
 
 def test_rotated_backups_of_a_deleted_cluster_allow_a_rollback_only_by_force(

@@ -1,10 +1,11 @@
 """Reads the stored documents that show which features clusters use. This needs no running worker."""
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
+from logging import getLogger
 
 from wdrip import names
 from wdrip.clients.oss import Bucket
@@ -22,6 +23,8 @@ from wdrip.store.backups import BackupStore, list_backed_up_clusters
 from wdrip.store.keys.index import read_index
 
 _PARALLEL_READS = 10
+
+_log = getLogger(__name__)
 
 
 def read_stored_clusters(
@@ -55,17 +58,27 @@ def read_stored_clusters(
 
 
 def list_deleted_rotated_clusters(load_config: Callable[[], WdripConfig]) -> list[str]:
-    """Return the deleted clusters that have left backups from after a rotation, in the readable buckets."""
+    """Return the deleted clusters that have left backups from after a rotation. Warn about a failed read."""
     found: list[str] = []
-    with suppress(WdripError):
+    with _warn_if_unreadable():
         config = load_config()
         for entry in config.file.providers:
-            with suppress(WdripError):
+            with _warn_if_unreadable():
                 bucket = Bucket(config.provider(entry.name))
                 indexed = {info.key for info in bucket.list(names.CLUSTERS_PREFIX)}
-                deleted = (n for n in list_backed_up_clusters(bucket) if names.cluster_key(n) not in indexed)
-                found += (name for name in deleted if _has_rotated_backups(bucket, name))
+                for name in list_backed_up_clusters(bucket):
+                    with _warn_if_unreadable():
+                        if names.cluster_key(name) not in indexed and _read_is_rotated(bucket, name):
+                            found.append(name)
     return found
+
+
+@contextmanager
+def _warn_if_unreadable() -> Iterator[None]:
+    try:
+        yield
+    except WdripError as error:
+        _log.warning("the backups of deleted clusters were not checked for a rotation: %s", error)
 
 
 def _read_cluster(bucket: Bucket, keys: KeyIndex | None, name: str) -> StoredCluster | str:
@@ -90,9 +103,13 @@ def _read_cluster(bucket: Bucket, keys: KeyIndex | None, name: str) -> StoredClu
 
 def _has_rotated_backups(bucket: Bucket, name: str) -> bool | None:
     try:
-        return any(entry.trust_serial for entry in BackupStore(bucket, name).index().entries)
+        return _read_is_rotated(bucket, name)
     except WdripError:
         return None
+
+
+def _read_is_rotated(bucket: Bucket, name: str) -> bool:
+    return any(entry.trust_serial for entry in BackupStore(bucket, name).index().entries)
 
 
 def _read_memory(bucket: Bucket, record: ClusterRecord) -> Memory | None:

@@ -129,6 +129,8 @@ class WorkloadStage(SharedStage):
         return "an outdated machine" if self.outdated() else "a Node that is still marked" if nodes else ""
 
     def _after_change(self) -> None:
+        actions = self.loop.memory.actions_needed
+        self.judge.announced_held |= {action.subject for action in actions if action.reason == "MachineHeld"}
         super()._after_change()
         pool = self.cluster.pool_objects.get(POOL)
         if pool is None:

@@ -32,6 +32,8 @@ class WorkloadJudge(SharedJudge):
     """The Nodes that users have deleted."""
     broke: dict[str, datetime] = field(default_factory=dict)
     """When each machine last stopped working."""
+    announced_held: set[str] = field(default_factory=set)
+    """The machines of which users have been told that they are held."""
     _bought: int = 0
     _broken: set[str] = field(default_factory=set)
     _surplus: int = 0
@@ -59,8 +61,14 @@ class WorkloadJudge(SharedJudge):
         self.broke |= dict.fromkeys(broken - self._broken, now)
         self._broken = broken
         size = self._needed.get(POOL, 0)
-        counted = [host for host in self._group(POOL) if host.works or now - self.broke[host.id] < HELD_AFTER]
+        counted = [host for host in self._group(POOL) if not self._must_be_held(host)]
         self._surplus = max(0, min(self._surplus + before - size, len(counted) - size))
+
+    def _must_be_held(self, host: Host) -> bool:
+        """Whether a broken machine no longer counts towards the size. A circuit breaker delays its hold."""
+        if host.works or self.cluster.now() - self.broke[host.id] < HELD_AFTER:
+            return False
+        return host.id in self.announced_held or not self._is_breaker_open(POOL)
 
     def _count_moves(self) -> None:
         """A pool that has its size may buy a first machine in the zone of a pending pod's disk."""

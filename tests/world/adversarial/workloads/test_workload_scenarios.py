@@ -320,3 +320,11 @@ def test_a_drain_spares_a_replica_that_becomes_the_last_ready_one_while_load_bal
     stage.happen([EditsPool(3000, surge=0, unavailable="100%"), ProbeFails(20, 4, 1500)])
     stage.run(20 * MINUTE)
     assert stage.cluster.serving("large")
+
+
+def test_a_lower_size_removes_one_of_the_broken_machines_that_a_circuit_breaker_keeps(start):
+    stage = start(2, Workload("db", POOL, 3, storage=Storage.LOCAL))
+    before = set(stage.cluster.hosts)
+    stage.happen([kubelet_breaks(20, 2), kubelet_breaks(60, 1), Workers(3000, 1)])
+    stage.run(20 * MINUTE)
+    assert len(before - stage.cluster.hosts.keys()) == 1

@@ -438,3 +438,13 @@ def test_a_startup_taint_is_a_stall_even_while_budgets_cannot_be_listed(start) -
 
     assert any(UNINITIALIZED.key in action.message for action in stage.loop.memory.actions_needed)
     assert not steps(stage, StepKind.SHRINK_POOL)
+
+
+def test_the_refused_removal_of_a_machine_that_cannot_join_backs_off(start) -> None:
+    stage = start(1, 1, manifest=autoscaled(1, 1, most=4))
+    stage.happen([Refuses(0, Write.UPDATE_NODE, Refuser.IS_DOWN), Jobs(60, 3), Jobs(400, 0)])
+
+    stage.run(HOUR)
+
+    assert 0 < len(steps(stage, StepKind.SHRINK_POOL)) < 15
+    stage.play(())

@@ -274,7 +274,9 @@ def _describe_pool(
         memory=_load_state(plane.memory, pool),
         lost=len(machines.unhealthy) - len(healing),
         upcoming=tuple(machine.zone_id for machine in (*machines.joining, *machines.refused, *healing)),
-        refused=tuple(machine.node_name for machine in machines.refused),
+        refused=tuple(
+            one.node_name for one in machines.refused if not backoff.removal_backoff(plane, one, facts)
+        ),
         zones={zone: count[zone] for zone in zones},
         unavailable_zones={
             zone: why for zone in zones if (why := backoff.why_zone_is_unavailable(plane, pool, facts, zone))

@@ -50,7 +50,7 @@ class ScaledPool:
     stuck: StuckNode | None = None
     """A Node whose startup taint was never removed."""
     refused: tuple[str, ...] = ()
-    """The Node names of machines whose join is refused."""
+    """The Node names of machines whose join is refused, unless their removal has failed recently."""
 
     def simulate_node(self, zone: str, number: int) -> SimulatedNode:
         """Return an empty new Node in the zone. `number` makes its hostname unique."""

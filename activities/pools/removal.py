@@ -194,7 +194,9 @@ class _Removal:
         # `batch.keep` has pods that stay for now, such as a last Ready replica. They must still get requests.
         has_waited = node.is_ready and not self.batch.keep and self._leave_load_balancers()
         if has_waited and not self._spares_last_replicas():
-            # The next step plans the batch again.
+            # Its pods must get requests until a later step has planned the batch again.
+            with ignore_refusal():
+                rejoin_load_balancers(api, node.name)
             return DrainRound(DrainOutcome.IN_PROGRESS)
         return drain(
             api, node.name, self.pool.spec.drain, should_stop, self.batch.keep, self._spares_last_replicas

@@ -14,6 +14,7 @@ from tests.world.adversarial.neighbours.history import ListFails
 from tests.world.adversarial.neighbours.pods import Need, Storage, Workload
 from tests.world.adversarial.rules import RuleBroken
 from tests.world.adversarial.workloads.history import (
+    EXCLUDED,
     Consents,
     DeletesNode,
     Deploys,
@@ -317,9 +318,15 @@ def test_a_rollout_that_cannot_give_back_the_surge_machine_of_an_earlier_spec_is
 def test_a_drain_spares_a_replica_that_becomes_the_last_ready_one_while_load_balancers_are_updated(start):
     web = Workload("web", POOL, 2, max_unavailable=1)
     stage = start(3, web, Workload("large", POOL, 3, millicores=2500, startup_seconds=200))
+    backends = []
+
+    def note_backends():
+        nodes = (stage.cluster.nodes[pod.node] for pod in stage.cluster.serving("large"))
+        backends.extend(node.name for node in nodes if EXCLUDED not in node.labels)
+
+    stage.later(3450, note_backends)
     stage.happen([EditsPool(3000, surge=0, unavailable="100%"), ProbeFails(20, 4, 1500)])
-    stage.run(20 * MINUTE)
-    assert stage.cluster.serving("large")
+    assert len(backends) == 1
 
 
 def test_a_lower_size_removes_one_of_the_broken_machines_that_a_circuit_breaker_keeps(start):

@@ -174,7 +174,9 @@ class WorkloadStage(SharedStage):
                 # A replica may be down for good, and then the others must stay.
                 return True
             nodes = [pod.node for pod in cluster.pods.values() if pod.owner == workload]
-            most_on_a_node = max(map(nodes.count, filter(None, nodes)), default=0)
+            leaving = [host for host in self.outdated() if not self.judge.must_stay(host)]
+            drained = cluster.workers(POOL) if self.judge._surplus else leaving
+            most_on_a_node = max((nodes.count(host.node_name) for host in drained), default=0)
             is_local = workload.storage and workload.storage is not Storage.ZONAL
             if is_local and workload.max_unavailable and most_on_a_node > workload.max_unavailable:
                 # An evicted replica can run only on its Node, so the budget never lets the last one leave.

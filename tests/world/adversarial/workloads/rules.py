@@ -68,7 +68,9 @@ class WorkloadJudge(SharedJudge):
         """Whether a broken machine no longer counts towards the size. A circuit breaker delays its hold."""
         if host.works or self.cluster.now() - self.broke[host.id] < HELD_AFTER:
             return False
-        return host.id in self.announced_held or not self._is_breaker_open(POOL)
+        counted = [one for one in self._group(POOL) if one.id not in self.announced_held]
+        broken = sum(not one.works for one in counted)
+        return host not in counted or broken < 2 or broken <= 0.4 * len(counted)
 
     def _count_moves(self) -> None:
         """A pool that has its size may buy a first machine in the zone of a pending pod's disk."""

@@ -21,7 +21,7 @@ from wdrip.models.observation.cluster import (
     Observed,
     RetiredMachine,
 )
-from wdrip.models.observation.workload import EvictedWorkloads, NodeData, WorkloadWait
+from wdrip.models.observation.workload import LOST_VOLUMES, EvictedWorkloads, NodeData, WorkloadWait
 from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.topology import instance_of
@@ -35,8 +35,6 @@ from wdrip.planning.workloads.volumes import VolumeLocations
 MAX_POD_LISTS = 100
 MAX_SECONDS = 15
 """Beyond either limit, volumes are located only by node affinity. A destructive step checks again."""
-
-_LOST_WITH_NODE = NodeData(unknown="the cluster may have lost its PersistentVolumes too")
 
 
 def with_node_data(
@@ -108,7 +106,7 @@ def _read_groups(
         # Whether a user has deleted the Node instead is decided later in the pass.
         empty = set(plane.memory.empty_machines)
         lost = (name for name in data.keys() - plane.nodes if instance_of(name) not in empty)
-        data |= {name: _LOST_WITH_NODE for name in lost if not data[name].volumes}
+        data |= {name: LOST_VOLUMES for name in lost if not data[name].volumes}
     return data
 
 

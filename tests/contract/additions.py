@@ -24,7 +24,7 @@ HARMLESS = {
         *("Attempt.launched", "Attempt.vacated", "Cause.denial", "Cause.starting", "EtcdMember.corrupt_ids"),
         *("Memory.credentials", "Memory.credentials_changed", "Memory.loads", "Memory.network_check"),
         *("Memory.shortfalls", "PoolMemory.accepted", "PoolMemory.disk_zones", "PoolMemory.spot_volumes"),
-        *("Memory.empty_machines", "Memory.lost_volumes"),
+        *("Memory.empty_machines", "Memory.lost_volumes", "Memory.machines_with_data"),
     ),
     "The release never reads it, and deletes it with the backups.": (
         "backup-claim.sent.lineage",

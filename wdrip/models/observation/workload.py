@@ -243,6 +243,10 @@ class NodeData(_Model):
     """True if one of its pods has the annotation SAFE_TO_EVICT with the value `false`."""
 
 
+LOST_VOLUMES = NodeData(unknown="the cluster may have lost its PersistentVolumes")
+"""The data of a machine that shows no volume, after etcd has gone back to an earlier state."""
+
+
 class Workload(_Model):
     """The Nodes of the whole cluster, and what runs on them."""
 

@@ -336,7 +336,9 @@ class Memory(WorkflowState):
     held: tuple[str, ...] = Field((), exclude_if=lambda held: not held)
     """Instance ids of the broken worker nodes that stay because of their local volumes, oldest hold first."""
     lost_volumes: tuple[str, ...] = Field((), exclude_if=lambda lost: not lost)
-    """Instance ids of the worker nodes that were held before a recovery, and have shown no volume since."""
+    """Instance ids of the worker nodes whose PersistentVolumes etcd may have lost, until they work again."""
+    machines_with_data: tuple[str, ...] = Field((), exclude_if=lambda machines: not machines)
+    """Instance ids of the broken worker nodes that were last observed with local volumes."""
     empty_machines: tuple[str, ...] = Field((), exclude_if=lambda empty: not empty)
     """Instance ids of the machines whose Nodes were last observed NotReady, and without local volumes."""
     failed_rejoins: tuple[str, ...] = Field((), exclude_if=lambda failed: not failed)

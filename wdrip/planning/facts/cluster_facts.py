@@ -13,7 +13,7 @@ from wdrip.models.cluster.digests import DesiredSpecs
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.observation.cluster import ClusterObservation, MachineState, NodeState
-from wdrip.models.observation.workload import NodeData
+from wdrip.models.observation.workload import LOST_VOLUMES, NodeData
 from wdrip.models.reconcile.decision import Wait
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.reconcile.memory import MASTERS, Attempt, Memory, Outcome
@@ -33,7 +33,6 @@ from wdrip.planning.facts.topology import Master
 from wdrip.planning.workloads.volumes import has_consent, why_held
 
 _NO_DATA = NodeData()
-_LOST_IN_RECOVERY = NodeData(unknown="it was held before the recovery")
 _ON_DATA_DISKS = NodeData(unknown="it has data disks, and failed to join with a new system disk")
 
 
@@ -144,7 +143,7 @@ class ClusterFacts:
         """Return the machine's local volumes and other ties to workloads; empty if they were not read."""
         data = self.observation.node_data.get(machine.node_name, _NO_DATA)
         is_lost = not data.volumes and machine.instance_id in self.memory.lost_volumes
-        return _LOST_IN_RECOVERY if is_lost else data
+        return LOST_VOLUMES if is_lost else data
 
     def was_node_deleted(self, machine: MachineState) -> bool:
         """True if a user has deleted the machine's Node, which tells wdrip to replace the machine."""

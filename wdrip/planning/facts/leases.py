@@ -5,27 +5,30 @@ counts as stopped only when a later observation shows the same renewal time. The
 time, so `Memory.first_seen` tells how long the lease has been unchanged.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Container, Iterator, Mapping
 from datetime import datetime, timedelta
+from statistics import median_low
 
 from wdrip.models.observation.cluster import LEADER_LEASES, ClusterObservation, NodeState
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.remediation import CONFIRM_AFTER
-from wdrip.planning.facts.topology import LEASE_FRESH, is_alive
+from wdrip.planning.facts.topology import LEASE_FRESH, has_fresh_lease, instance_of, is_alive
 
 API_AS_OF = "api-as-of"
 """A digest of all kubelets' leases, recorded while anything is wrong or a machine has no Node. If it stays
 the same, the API server's data is stale."""
 LEASE_AS_OF = "lease-as-of"
-"""A Ready Node's lease looks old compared with the others, or an Unknown Node's lease looks fresh."""
+"""A Ready Node's lease looks older or newer than the others, or an Unknown Node's lease looks fresh."""
+LEASE_UNPROVEN = "lease-unproven"
+"""A Node's status may come from a backup, and its lease does not look fresh. It comes with LEASE_AS_OF."""
 LEADER_OLD = "leader-old"
 """A leader lease looks old, is dated in the future, or has no holder."""
 LEADER_AS_OF = "leader-as-of"
 """Like LEADER_OLD, but the key contains the renewal time, so each renewal restarts the timer."""
 
-KINDS = frozenset({API_AS_OF, LEASE_AS_OF, LEADER_OLD, LEADER_AS_OF})
+KINDS = frozenset({API_AS_OF, LEASE_AS_OF, LEASE_UNPROVEN, LEADER_OLD, LEADER_AS_OF})
 
 STALLED_AFTER = timedelta(seconds=30)
 """How long a leader lease that looks old must stay unchanged. A leader renews it every 2 s, and a standby
@@ -34,15 +37,24 @@ takes over after 15 s."""
 _FirstSeen = Mapping[str, datetime]
 
 
-def lease_symptoms(observation: ClusterObservation) -> Iterator[str]:
-    """Yield a symptom for each lease that may have stopped."""
+def lease_symptoms(observation: ClusterObservation, restored: Container[str] = ()) -> Iterator[str]:
+    """Yield a symptom for each lease that may have stopped.
+
+    restored: the ids of the machines for which `is_renewed` is asked.
+    """
     renewals = [node.lease_renewed for node in observation.nodes or () if node.lease_renewed]
     # Compare with the newest lease, capped at now so that one fast clock does not make all others look old.
     newest = min(max(renewals, default=observation.at), observation.at)
+    # If most leases are in the future, it is wdrip's own clock that is wrong.
+    present = max(median_low(renewals or [observation.at]), observation.at)
     for node in observation.nodes or ():
-        looks_old = node.is_ready and node.lease_renewed and newest - node.lease_renewed >= LEASE_FRESH
-        if looks_old or (node.ready is Health.UNKNOWN and is_alive(node, observation.at)):
-            yield _key(LEASE_AS_OF, node.name, node.lease_renewed)
+        renewed = node.lease_renewed
+        is_odd = node.is_ready and renewed and max(newest - renewed, renewed - present) >= LEASE_FRESH
+        is_unproven = instance_of(node.name) in restored and not has_fresh_lease(node, observation.at)
+        if is_unproven:
+            yield f"{LEASE_UNPROVEN}/{node.name}"
+        if is_odd or is_unproven or (node.ready is Health.UNKNOWN and is_alive(node, observation.at)):
+            yield _key(LEASE_AS_OF, node.name, renewed)
     for name, renewed in (observation.leaders or {}).items():
         if renewed is None or abs(observation.at - renewed) >= LEASE_FRESH:
             yield f"{LEADER_OLD}/{name}"
@@ -63,6 +75,13 @@ def has_stopped(node: NodeState, first_seen: _FirstSeen) -> bool:
     return last_renewal is not None and last_renewal - since >= CONFIRM_AFTER
 
 
+def is_renewed(node: NodeState, first_seen: _FirstSeen, at: datetime) -> bool:
+    """True if the kubelet of a restored Node certainly runs: its lease is fresh, or has changed."""
+    since = first_seen.get(f"{LEASE_UNPROVEN}/{node.name}", at)
+    changed = first_seen.get(_key(LEASE_AS_OF, node.name, node.lease_renewed), since)
+    return has_fresh_lease(node, at) or changed > since
+
+
 def correct_renewal(node: NodeState, first_seen: _FirstSeen) -> NodeState:
     """Date the last renewal of the Node's lease no later than when wdrip first saw it.
 
@@ -77,18 +96,18 @@ def correct_renewal(node: NodeState, first_seen: _FirstSeen) -> NodeState:
 def mark_stopped(observation: ClusterObservation, first_seen: _FirstSeen) -> ClusterObservation:
     """Mark Ready Nodes whose lease has stopped as Unknown, as kube-controller-manager would.
 
-    The other Nodes get the result of `correct_renewal`.
+    The Nodes that are not Ready get the result of `correct_renewal`.
     """
     if not observation.nodes or not any(key.startswith(LEASE_AS_OF) for key in first_seen):
         return observation
     unknown = {"ready": Health.UNKNOWN, "not_ready": "its kubelet no longer renews the Node's lease"}
-    nodes = tuple(
-        node.model_copy(update=unknown)
-        if node.is_ready and has_stopped(node, first_seen)
-        else correct_renewal(node, first_seen)
-        for node in observation.nodes
-    )
-    return observation.model_copy(update={"nodes": nodes})
+
+    def mark(node: NodeState) -> NodeState:
+        if node.is_ready and not has_stopped(node, first_seen):
+            return node
+        return correct_renewal(node.model_copy(update=unknown) if node.is_ready else node, first_seen)
+
+    return observation.model_copy(update={"nodes": tuple(map(mark, observation.nodes))})
 
 
 def stalls_at(name: str, observation: ClusterObservation, memory: Memory) -> datetime | None:

@@ -164,7 +164,7 @@ def _update_first_seen(
     def with_times(keys: Iterable[str]) -> dict[str, datetime]:
         return {key: memory.first_seen.get(key, observation.at) for key in sorted(set(keys))}
 
-    old_leases = list(leases.lease_symptoms(observation))
+    old_leases = list(leases.lease_symptoms(observation, set(memory.lost_volumes)))
     # This is a hash of all Node leases. Its first-seen time shows how long no lease has been renewed, which
     # reveals an API server with stale data.
     lease_digest = _lease_digest_symptom(observation)
@@ -330,6 +330,7 @@ def retain_workers(memory: Memory) -> Memory:
     }
     # A held machine is started again only if its last start has failed.
     starts = [memory.last(id_, StepKind.START_MACHINE) for id_ in memory.held]
+    held_for_data = (id_ for id_ in memory.held if id_ not in memory.empty_machines)
     return Memory(
         attempts=tuple(attempt for attempt in memory.attempts if attempt in starts),
         machines=workers,
@@ -337,7 +338,7 @@ def retain_workers(memory: Memory) -> Memory:
         lost_nodes=joined,
         pools=pools or None,
         held=memory.held,
-        lost_volumes=tuple(id_ for id_ in memory.held if id_ not in memory.empty_machines),
+        lost_volumes=tuple(dict.fromkeys((*held_for_data, *memory.machines_with_data, *memory.lost_volumes))),
         failed_rejoins=memory.failed_rejoins,
         network_check=memory.network_check,
         mounted_claims=memory.mounted_claims,

@@ -8,17 +8,18 @@ from functools import cached_property
 from wdrip import names
 from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.cluster import ApiRead, MachineState, NodeState
+from wdrip.models.observation.workload import LOST_VOLUMES
 from wdrip.models.reconcile.decision import Act, Decision, Gate, Settled, Target, Wait, first_of
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Memory, Outcome, PoolMemory, pool_group
 from wdrip.models.reconcile.step_kind import StepKind
-from wdrip.planning.facts import symptoms
+from wdrip.planning.facts import leases, symptoms
 from wdrip.planning.facts.advice import advise_release, advise_replacement
 from wdrip.planning.facts.circuit_breakers import TRIP_THRESHOLD, is_tripped
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.remediation import CONFIRM_AFTER, GRACE_PERIODS, UNHEALTHY_AFTER, next_remediation
 from wdrip.planning.facts.retries import JOIN_GRACE, MAX_PAUSE, MAX_TRIES, RECENT
-from wdrip.planning.facts.topology import has_fresh_lease, is_node_healthy
+from wdrip.planning.facts.topology import is_node_healthy
 from wdrip.planning.gates.machine_guards import guard_step
 from wdrip.planning.pools.accepted import for_new_machines
 from wdrip.planning.pools.machines import find_refused_join
@@ -61,8 +62,8 @@ def record_held(plane: ControlPlane) -> Memory:
     """
     memory = plane.memory
     subscribed = any(machine.subscribed_until for machine in plane.observation.machines)
-    may_hold = memory.held or memory.lost_volumes or plane.observation.node_data or subscribed
-    if not plane.nodes_readable or not may_hold:
+    remembered = memory.held or memory.lost_volumes or memory.machines_with_data
+    if not plane.nodes_readable or not (remembered or plane.observation.node_data or subscribed):
         return memory
 
     def is_healthy(machine: MachineState) -> bool:
@@ -70,7 +71,8 @@ def record_held(plane: ControlPlane) -> Memory:
         if machine.status != "Running" or node is None or not node.is_ready or node.crashing:
             return False
         # A restored Node's status is as old as the backup.
-        return machine.instance_id not in memory.lost_volumes or has_fresh_lease(node, plane.at)
+        is_restored = machine.instance_id in memory.lost_volumes
+        return not is_restored or leases.is_renewed(node, memory.first_seen, plane.at)
 
     machines = plane.observation.machines
     broken = {machine.instance_id for machine in machines if not is_healthy(machine)}
@@ -78,8 +80,25 @@ def record_held(plane: ControlPlane) -> Memory:
     held = tuple(instance for instance in dict.fromkeys((*memory.held, *newly_held)) if instance in broken)
     # A machine that ECS omits stays in `lost_volumes`, because nothing else could renew its hold.
     cleared = {one.instance_id for one in machines if is_healthy(one) or plane.node_data(one).volumes}
-    lost = tuple(id_ for id_ in memory.lost_volumes if id_ in memory.machines and id_ not in cleared)
-    return memory.model_copy(update={"held": held, "lost_volumes": lost})
+    # A Node that registers again does not bring its volumes back.
+    lost_with_node = (
+        one.instance_id
+        for one in machines
+        if one.node_pool and one.instance_id in memory.lost_nodes and plane.node_data(one) == LOST_VOLUMES
+    )
+    candidates = dict.fromkeys((*memory.lost_volumes, *lost_with_node))
+    lost = tuple(id_ for id_ in candidates if id_ in memory.machines and id_ not in cleared)
+    with_data = tuple(
+        one.instance_id for one in machines if one.instance_id in broken and _was_seen_with_data(plane, one)
+    )
+    return memory.model_copy(update={"held": held, "lost_volumes": lost, "machines_with_data": with_data})
+
+
+def _was_seen_with_data(plane: ControlPlane, machine: MachineState) -> bool:
+    """True if a worker node had local volumes when they could last be read."""
+    data = plane.node_data(machine)
+    was_seen = bool(data.unknown) and machine.instance_id in plane.memory.machines_with_data
+    return bool(machine.node_pool and (data.volumes or was_seen))
 
 
 def _is_hold(step: Act | Wait) -> bool:

@@ -131,8 +131,11 @@ def test_controllers_are_restored_although_their_leases_are_dated_in_the_future(
     assert (cluster.steps(), master.controllers) == ([StepKind.RESTART_CONTROLLERS], True)
 
 
-def test_stopped_lease_triggers_healing_without_a_controller_manager() -> None:
+@pytest.mark.parametrize("hours_ahead", [0, 8])
+def test_stopped_lease_triggers_healing_without_a_controller_manager(hours_ahead) -> None:
     cluster = leased(3, workers=3)
+    cluster.workers("a")[0].ahead = timedelta(hours=hours_ahead)
+    cluster.live(timedelta(minutes=2))
     for master in cluster.masters():
         master.controllers = False
     cluster.failing[StepKind.RESTART_CONTROLLERS] = 100

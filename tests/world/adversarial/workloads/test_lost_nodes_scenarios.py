@@ -1,6 +1,7 @@
 """A missing Node is consent to delete local volumes only if a user is likely to have deleted it."""
 
 from contextlib import contextmanager
+from copy import deepcopy
 
 import pytest
 
@@ -381,9 +382,14 @@ def test_a_hold_for_a_subscription_ends_with_it_after_a_recovery(monkeypatch):
         assert host.id not in stage.cluster.hosts
 
 
+@pytest.mark.parametrize("seconds_ahead", [0, -400, 8 * 3600])
 @pytest.mark.parametrize("is_repaired", [False, True])
-def test_a_restored_ready_condition_ends_a_hold_only_if_the_kubelet_runs(monkeypatch, is_repaired):
+def test_a_restored_ready_condition_ends_a_hold_only_if_the_kubelet_runs(
+    monkeypatch, is_repaired, seconds_ahead
+):
     with start(POOL, 1) as stage:
+        stage.happen([ClockWrong(0, 1, seconds_ahead)])
+        stage.run(2 * MINUTE)
         host = hold(stage)
         stage.run(5 * MINUTE)
         del stage.cluster.workloads["db"]
@@ -431,4 +437,33 @@ def test_a_worker_whose_kubelet_keeps_restarting_stays_held_although_its_node_is
         monkeypatch.setattr(observation, "_with_kubelet_state", read_as_crashing)
         host.fault = None
         stage.run(10 * MINUTE)
+        assert stage.loop.memory.held == (host.id,)
+
+
+def test_a_machine_stays_held_if_its_lost_node_registers_again_but_is_not_ready(monkeypatch):
+    with start(POOL) as stage:
+        host = stage.cluster.workers(POOL)[0]
+        node = deepcopy(stage.cluster.nodes[host.node_name])
+        lose_nodes(stage, 1)
+        lose_volume(stage, host)
+        recover(stage, monkeypatch, Forget.MASTERS)
+        stage.run(15 * MINUTE)
+        assert stage.loop.memory.held == (host.id,)
+
+        node.report(Health.UNHEALTHY, stage.cluster.now())
+        stage.cluster.nodes[host.node_name] = node
+        stage.run(15 * MINUTE)
+        assert stage.loop.memory.held == (host.id,)
+
+
+def test_a_recovery_to_before_its_volume_does_not_cost_a_broken_worker_its_disk(monkeypatch):
+    with start(POOL) as stage:
+        host = stage.cluster.workers(POOL)[0]
+        stage.happen([Breaks(0, 1, StepKind.REPLACE_SYSTEM_DISK, Part.KUBELET)])
+        stage.run(3 * MINUTE)
+        assert not stage.loop.memory.held
+        del stage.cluster.workloads["db"]
+        lose_volume(stage, host)
+        recover(stage, monkeypatch, Forget.MASTERS)
+        stage.run(45 * MINUTE)
         assert stage.loop.memory.held == (host.id,)

@@ -31,7 +31,7 @@ from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import Observed
 from wdrip.models.observation.workload import PoolObservation
 from wdrip.models.reconcile.decision import Act, Wait
-from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
+from wdrip.models.reconcile.memory import Attempt, Memory, Outcome, pool_group
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.change.rollback import plan_rollback
 from wdrip.planning.change.stages import list_stages
@@ -80,6 +80,8 @@ class ChangeJudge(Judge):
         self._suspects: set[str] = set()
         self._unproven: set[str] = set()
         """The worker nodes whose last join or check in a rollout has failed."""
+        self._unavailable: set[str] = set()
+        """The groups of the pools whose last launch has created no machine."""
         self._last: Act | None = None
         self._is_repeated = False
         self._strategies: dict[str, set[Strategy]] = {}
@@ -93,6 +95,9 @@ class ChangeJudge(Judge):
 
     def note(self, attempts: tuple[Attempt, ...]) -> None:
         super().note(attempts)
+        launches = [attempt for attempt in attempts if attempt.step is StepKind.GROW_POOLS]
+        self._unavailable -= {one.group for one in launches}
+        self._unavailable |= {one.group for one in launches if not one.subject.startswith("i-")}
         failed = (attempt for attempt in attempts if attempt.outcome is Outcome.FAILED)
         self._suspects |= {one.subject for one in failed if one.step is StepKind.CHECK_MASTER or one.rollout}
 
@@ -127,7 +132,9 @@ class ChangeJudge(Judge):
         """A stage that replaces the masters may launch one more, and a pool its surge."""
         if pool:
             count = sum(host.id not in self._suspects for host in self._group(pool))
-            room = any(count < size + self._limits(pool, size)[0] for size in self._wanted(pool))
+            # A rollout drains nothing more until it has seen a launch succeed, even with `maxSurge: 0`.
+            least = int(pool in self._strategies and pool_group(pool) in self._unavailable)
+            room = any(count < size + max(least, self._limits(pool, size)[0]) for size in self._wanted(pool))
         else:
             room = self.record().stage_kind is StageKind.ROLL_MASTERS
         return super()._is_complete(pool) and not room and not self._is_repeated

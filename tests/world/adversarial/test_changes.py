@@ -316,6 +316,14 @@ def test_pool_without_surge_checks_the_machine_of_a_failed_step_and_buys_no_othe
     assert sizes == {1, 2}
 
 
+def test_pool_without_surge_keeps_its_last_machine_until_a_sold_out_launch_succeeds() -> None:
+    world = ChangeWorld(1, 3)
+    world.play([EditsPool(0, 0, 0), happens.NoStock(0, 2500), happens.Workers(400, 1)])
+    reasons = [act.reason for act in world.loop.acts if act.step is StepKind.GROW_POOLS]
+    assert "pool a replaces outdated machines, 1 of 1 are left" in reasons
+    assert "pool a has 0 of 1 machines" not in reasons
+
+
 def test_chain_takes_every_machine_through_each_minor_version() -> None:
     world = ChangeWorld(1, 2)
     world.play([Applies(0, minors=2)])

@@ -66,6 +66,9 @@ def plan_shrinking(context: PoolContext) -> Decision:
         if not spare:
             return _keep_extra_machine(context)
         removal = with_target(remove_some(context, spare, excess, reason), spare=True)
+    elif requested_removals == 0 and pool.spec.drain.workload_timeout_seconds:
+        # A watched step strands no pod, so it may also try the last machine in the zone of an unused disk.
+        removal = remove_some(context, removable, excess, reason)
     else:
         fallbacks = _list_fallbacks(plane, removable, excess)
         removal = remove_some(context, [*removable[: max(excess, 0)], *fallbacks], excess, reason)

@@ -335,3 +335,10 @@ def test_a_lower_size_removes_one_of_the_broken_machines_that_a_circuit_breaker_
     stage.happen([kubelet_breaks(20, 2), kubelet_breaks(60, 1), Workers(3000, 1)])
     stage.run(20 * MINUTE)
     assert len(before - stage.cluster.hosts.keys()) == 1
+
+
+def test_a_pool_gives_back_the_surge_machine_in_the_zone_of_a_disk_that_no_pod_uses(start):
+    large = Workload("large", POOL, 3, millicores=2500, max_unavailable=0)
+    stage = start(3, large, Workload("db", POOL, 3, storage=Storage.ZONAL, max_unavailable=1))
+    stage.play([EditsPool(20, surge=2), Workers(3000, 1)])
+    assert (len(stage.cluster.workers(POOL)), len(stage.cluster.serving("db"))) == (1, 1)

@@ -68,6 +68,8 @@ class StallJudge:
     """Whether a list fails without which wdrip cannot tell that a pool is short."""
     hides_demand: Callable[[str], bool] = lambda _group: False
     """Whether the pods for which an autoscaled pool must grow are neither created nor marked as pending."""
+    list_refused: Callable[[], Collection[str]] = tuple
+    """Returns the pools whose spec wdrip refuses."""
     alerts: Alerts = field(default_factory=Alerts)
     """As the workflow keeps them."""
     events: list[Event] = field(default_factory=list)
@@ -174,6 +176,9 @@ class StallJudge:
             # A held machine that breaks gets a replacement, which is progress towards the pool's spec.
             holds = held & {host.id for host in judge._group(group)}, working_held
             aim = goal, holds, self._reclaims.get(group), paused
+            if group in self.list_refused():
+                # No machine can get the new spec, so the repair of an outdated one is progress.
+                missing += sum(host.id in due and not judge.is_sound(host) for host in hosts)
             if distance := missing + surplus + len(hosts) - len(staying):
                 yield group, aim, distance
             elif stranded := self.count_stranded(group):

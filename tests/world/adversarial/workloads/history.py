@@ -59,7 +59,9 @@ class WorkloadStage(SharedStage):
         for pod in cluster.pods.values():
             pod.started = pod.started and pod.started - timedelta(hours=1)
         self.judge = WorkloadJudge(cluster)
-        return SharedLoop(self.judge, self._record(), self.pass_time)
+        loop = SharedLoop(self.judge, self._record(), self.pass_time)
+        loop.stalls.list_refused = self.list_refused
+        return loop
 
     def patch_pool(self, patch: Json) -> None:
         """Merge fields into the pool's spec, unless the pool is gone."""

@@ -19,6 +19,8 @@ from tests.world.adversarial.workloads.history import (
     DeletesNode,
     Deploys,
     EditsPool,
+    MisEdits,
+    Mistake,
     ProbeFails,
     Scales,
     SetsDrain,
@@ -342,3 +344,11 @@ def test_a_pool_gives_back_the_surge_machine_in_the_zone_of_a_disk_that_no_pod_u
     stage = start(3, large, Workload("db", POOL, 3, storage=Storage.ZONAL, max_unavailable=1))
     stage.play([EditsPool(20, surge=2), Workers(3000, 1)])
     assert (len(stage.cluster.workers(POOL)), len(stage.cluster.serving("db"))) == (1, 1)
+
+
+def test_the_repair_of_a_machine_is_progress_for_a_pool_whose_edit_is_refused(start):
+    stage = start(4)
+    stage.happen([kubelet_breaks(5, 2), EditsPool(5, surge=0, unavailable=1), MisEdits(5, Mistake.DECIMALS)])
+    stage.run(33 * MINUTE)
+    assert [action.reason for action in stage.loop.memory.actions_needed] == ["Refused"]
+    stage.play(())

@@ -59,7 +59,9 @@ class RotationJudge(ChangeJudge):
     def begin(self, act: Act) -> None:
         super().begin(act)
         if act.step is StepKind.FINISH_STAGE and self.record().stage_kind is StageKind.UPDATE_CREDENTIALS:
-            reachable = filter(self._is_reachable, self.cluster.workers(POOL))
+            # A worker node that was down before gets one attempt. It loses nothing, and catches up later.
+            awaited = (host for host in self.cluster.workers(POOL) if not self._was_tried_while_down(host))
+            reachable = filter(self._is_reachable, awaited)
             trust = self.record().rotation.trust
             behind = [host.id for host in (*self._members(), *reachable) if host.trust != trust]
             self._require(not behind, f"leaves {behind} behind", act)
@@ -89,6 +91,12 @@ class RotationJudge(ChangeJudge):
         """A machine that only needs an update must be neither drained, rebooted nor replaced."""
         is_wanted = len(self._group(host.node_pool)) <= min(self._wanted(host.node_pool))
         return super()._is_to_stay(host) or (host.rejected and is_wanted and self._is_reachable(host))
+
+    def _was_tried_while_down(self, host: Host) -> bool:
+        """Whether an update has failed on a machine whose credentials were rejected before this rotation."""
+        old = self.record().rotation.old
+        is_from_before = old not in (host.trust.issuer, host.trust.other)
+        return host.rejected and is_from_before and self._failures[host.id] > 0
 
     def _is_reachable(self, host: Host) -> bool:
         last = self._unreachable.get(host.id)

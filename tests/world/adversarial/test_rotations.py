@@ -150,6 +150,12 @@ def test_a_worker_that_was_skipped_during_an_outage_of_ecs_is_updated_before_the
     assert world.cluster.workers(POOL)[0].trust == world.rotation.trust
 
 
+def test_a_worker_that_missed_a_rotation_catches_up_although_its_update_fails_in_the_next():
+    first = [SwitchedOff(0, 0, 2500), Hangs(400, 0)]
+    second = [Fails(400, Source.TAGS, Lie.SILENT, 1, 2500), UpdateFails(70, Interruption.BEFORE, 3, 4)]
+    play(3, 2, None, [(Rotates(0), first), (Rotates(150), second), (Rotates(150), [])])
+
+
 def test_the_rules_notice_a_planner_that_forgets_the_workers(monkeypatch) -> None:
     monkeypatch.setattr(machines._Machines, "workers", [])
     with pytest.raises(RuleBroken, match="behind"):

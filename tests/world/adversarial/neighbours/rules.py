@@ -223,7 +223,9 @@ class SharedJudge(Judge):
             yield f"grow {name} to {needed}"
         for host in sick if can_buy and not braked and len(hosts) <= needed else ():
             yield f"heal {host.id}"
-        if len(hosts) > needed and self._can_drain(hosts) and not braked:
+        # The surplus master is then the one that may be dead.
+        is_unsure = not group and not sick and not all(host.works for host in hosts)
+        if len(hosts) > needed and self._can_drain(hosts) and not braked and not is_unsure:
             yield f"shrink {name} to {needed}"
         pool = cluster.pools.get(group)
         if pool and pool.deleting and not hosts and Write.UPDATE_POOL not in cluster.refusers:

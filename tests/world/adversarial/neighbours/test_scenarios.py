@@ -448,3 +448,14 @@ def test_the_refused_removal_of_a_machine_that_cannot_join_backs_off(start) -> N
 
     assert 0 < len(steps(stage, StepKind.SHRINK_POOL)) < 15
     stage.play(())
+
+
+def test_a_replaced_master_that_may_still_work_stays_until_its_lease_can_be_read(start) -> None:
+    stage = start(1, 1)
+    stage.happen([ListFails(0, "leases"), Breaks(60, 0, StepKind.REPLACE_SYSTEM_DISK, Part.KUBELET)])
+
+    stage.run(2 * HOUR)
+
+    assert len(stage.cluster.masters()) == 2
+    assert any("leases" in action.message for action in stage.loop.memory.actions_needed)
+    stage.play(())

@@ -48,7 +48,7 @@ def drain(
     policy: DrainPolicy,
     interrupted: Callable[[], bool] | None = None,
     keep: Collection[str] = (),
-    may_override: Callable[[], bool] = lambda: True,
+    is_safe: Callable[[], bool] = lambda: True,
     find_end: Callable[[], datetime | None] | None = None,
 ) -> DrainRound:
     """Cordon the Node and evict its pods in rounds; return the last round.
@@ -59,7 +59,8 @@ def drain(
     interrupted: makes the drain resumable. When it returns True, the unfinished round is returned. The
         timeout then counts from the cordon.
     keep: `namespace/name` of the pods that are not evicted.
-    may_override: pods are deleted in spite of their PodDisruptionBudget only if this returns True.
+    is_safe: is called before pods are deleted in spite of their PodDisruptionBudget, and before the evictions
+        of each round but the first. If it returns False for evictions, the unfinished round is returned.
     find_end: returns when the machine ends, which shortens the timeout. It is called once a pod is blocked.
     """
     since = activity.info().scheduled_time
@@ -69,7 +70,7 @@ def drain(
     if not api.set_unschedulable(node, True):
         return DrainRound(DrainOutcome.EMPTY, message=f"there is no Node {node}")
     rejected: dict[str, Rejection] = {}
-    refusal_reported = False
+    refusal_reported, is_first_round = False, True
     while True:
         round_ = _plan_round(api, node, policy, since, rejected, keep)
         if round_.outcome is DrainOutcome.EMPTY:
@@ -77,11 +78,14 @@ def drain(
             return replace(round_, attached=attached) if attached else round_
         if round_.outcome is not DrainOutcome.IN_PROGRESS or (interrupted is not None and interrupted()):
             return round_
+        if round_.evict and not is_first_round and not is_safe():
+            return round_
+        is_first_round = False
         heartbeat = WaitHeartbeat(
             waiting_for=f"{node} to be empty", since=since, until=until, seen=round_.message
         )
         rejected = _evict_pods(api, round_.evict, heartbeat, until)
-        if round_.delete and may_override():
+        if round_.delete and is_safe():
             rejected |= _delete_pods(api, round_.delete, heartbeat)
         if find_end is not None and (round_.blocked or rejected):
             until, find_end = min(until, find_end() or until), None

@@ -1,7 +1,9 @@
 """Draining a working master without taking its workloads down."""
 
 from collections.abc import Mapping
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
+from functools import partial
 
 from temporalio import activity
 
@@ -17,7 +19,8 @@ from wdrip.models.observation.workload import Workload
 from wdrip.models.reconcile.decision import Target
 from wdrip.planning.masters.rollout import count_required_ready, describe_blocked, plan_master_evictions
 from wdrip.planning.pools.drain import DrainOutcome
-from wdrip.planning.workloads.removal import list_ready_nodes
+from wdrip.planning.workloads.readiness import EvictionPlan
+from wdrip.planning.workloads.removal import list_ready_nodes, spares_last_replicas
 
 POLL_SECONDS = 1.0
 
@@ -44,7 +47,10 @@ def drain_working_master(api: ClusterApi, machine: MachineState, target: Target,
         if plan.blocker:
             break
         expected = record_ready_counts(api, node, plan.ready)
-        result = drain(api, node, policy, None, plan.keep)
+        result = drain(api, node, policy, None, plan.keep, partial(_spares_last_replicas, api, node, plan))
+        if result.outcome is DrainOutcome.IN_PROGRESS:
+            plan = replace(plan, blocker=f"a workload has no Ready replica outside the Node {node}")
+            continue
         if result.outcome is not DrainOutcome.EMPTY:
             raise PermanentError(describe_blocked(result))
         _await_ready(api, workload, expected, policy)
@@ -52,6 +58,11 @@ def drain_working_master(api: ClusterApi, machine: MachineState, target: Target,
         if not plan.keep:
             return
     raise PermanentError(plan.blocker or f"pod {min(plan.keep)} has no Ready replica on another Node")
+
+
+def _spares_last_replicas(api: ClusterApi, node: str, plan: EvictionPlan) -> bool:
+    """True if the plan still spares each workload's last Ready replica. Replicas can fail during a drain."""
+    return spares_last_replicas(read_workload(api), [node], plan.ready, plan.keep)
 
 
 def _await_ready(

@@ -48,7 +48,7 @@ from wdrip.planning.pools.batch import Batch, can_grow_back, plan_batch, predict
 from wdrip.planning.pools.drain import DrainOutcome, DrainRound
 from wdrip.planning.pools.node_labels import find_user_labels, plan_carry_over
 from wdrip.planning.pools.shrink import confirm_removals
-from wdrip.planning.workloads.removal import assess_removal
+from wdrip.planning.workloads.removal import assess_removal, spares_last_replicas
 from wdrip.planning.workloads.reservation import Reservation
 from wdrip.planning.workloads.scheduling import needs_eviction
 
@@ -193,25 +193,27 @@ class _Removal:
             carry_over(api, node.name, self._replacement)
         # `batch.keep` has pods that stay for now, such as a last Ready replica. They must still get requests.
         has_waited = node.is_ready and not self.batch.keep and self._leave_load_balancers()
-        if has_waited and not self._spares_last_replicas():
-            # Its pods must get requests until a later step has planned the batch again.
-            with ignore_refusal():
-                rejoin_load_balancers(api, node.name)
+        if has_waited and not self._may_evict():
             return DrainRound(DrainOutcome.IN_PROGRESS)
-        return drain(
-            api, node.name, self.pool.spec.drain, should_stop, self.batch.keep, self._spares_last_replicas
-        )
+        return drain(api, node.name, self.pool.spec.drain, should_stop, self.batch.keep, self._may_evict)
 
     def _spares_last_replicas(self) -> bool:
         """True if draining the batch now would spare each workload's last Ready replica.
 
         The pods are read again, because replicas can fail during a drain.
         """
-        if not self.batch.evicted:
+        evicted = self.batch.evicted
+        if not evicted:
             return True
-        cost = assess_removal(read_workload(self.api), self.batch.evicted.nodes)
-        at_risk = [pod for pod in cost.last_replicas if pod.workload in self.batch.evicted.ready]
-        return all(pod.full_name in self.batch.keep for pod in at_risk)  # The drain skips the pods in `keep`.
+        return spares_last_replicas(read_workload(self.api), evicted.nodes, evicted.ready, self.batch.keep)
+
+    def _may_evict(self) -> bool:
+        """Like `_spares_last_replicas`, but a Node with a last replica also returns to the load balancers."""
+        if self._spares_last_replicas():
+            return True
+        with ignore_refusal():
+            rejoin_load_balancers(self.api, self.machine.node_name)
+        return False
 
     def _leave_load_balancers(self) -> bool:
         """Exclude the Node from load balancers, and return True after waiting for them.

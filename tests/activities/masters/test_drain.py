@@ -163,3 +163,18 @@ def test_pod_that_needs_the_old_node_gone_for_its_topology_spread_is_not_awaited
         api.add(f"web-{number}", node)["spec"]["topologySpreadConstraints"] = [spread]
     api.starts = False
     assert (failure(drain()), api.ready_after_evictions) == ("", [1])
+
+
+def test_pod_that_becomes_the_last_ready_replica_while_its_eviction_is_refused_stays(api, drain):
+    api.add("web-1")
+    other = api.add("web-2", HEIR)
+    api.starts = False
+
+    def refuse_once(_namespace: str, _pod: str) -> str:
+        other["status"] = PULLING
+        del api.evict
+        return "the admission webhook does not answer"
+
+    api.evict = refuse_once
+    assert "web-2: ImagePullBackOff" in failure(drain())
+    assert api.ready_after_evictions == []

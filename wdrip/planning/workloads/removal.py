@@ -99,6 +99,14 @@ def assess_removal(
     return RemovalCost(volumes, tuple(evicted), tuple(stranded), last_replicas)
 
 
+def spares_last_replicas(
+    workload: Workload, nodes: Collection[str], protected: Collection[str], keep: Collection[str]
+) -> bool:
+    """True if a drain that skips the pods in `keep` leaves each protected workload a Ready pod."""
+    last_replicas = assess_removal(workload, nodes).last_replicas
+    return all(pod.full_name in keep for pod in last_replicas if pod.workload in protected)
+
+
 def _find_last_replicas(
     workload: Workload, pods: Iterable[PodState], other_nodes: Collection[str]
 ) -> tuple[PodState, ...]:

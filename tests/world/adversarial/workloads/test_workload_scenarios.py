@@ -10,8 +10,9 @@ from datetime import timedelta
 import pytest
 
 from tests.world.adversarial.history import POOL, Breaks, Part, PoolDeleted, Released, Workers
-from tests.world.adversarial.neighbours.history import ListFails
+from tests.world.adversarial.neighbours.history import ListFails, Refuses
 from tests.world.adversarial.neighbours.pods import Need, Storage, Workload
+from tests.world.adversarial.neighbours.refusals import Write
 from tests.world.adversarial.rules import RuleBroken
 from tests.world.adversarial.workloads.history import (
     EXCLUDED,
@@ -352,3 +353,23 @@ def test_the_repair_of_a_machine_is_progress_for_a_pool_whose_edit_is_refused(st
     stage.run(33 * MINUTE)
     assert [action.reason for action in stage.loop.memory.actions_needed] == ["Refused"]
     stage.play(())
+
+
+def test_a_drain_spares_a_replica_that_becomes_the_last_ready_one_while_its_eviction_is_refused(start):
+    stage = start(2, Workload("web", POOL, 2))
+    cluster = stage.cluster
+    stage.happen([Refuses(0, Write.EVICT), EditsPool(0)])
+
+    def fail_other_replica():
+        (other,) = (pod for pod in cluster.serving("web") if not cluster.nodes[pod.node].unschedulable)
+        other.fails_probe = True
+        cluster.refusers.clear()
+
+    def await_drain():
+        is_draining = any(cluster.nodes[pod.node].unschedulable for pod in cluster.serving("web"))
+        stage.later(30, fail_other_replica if is_draining else await_drain)
+
+    await_drain()
+    stage.run(15 * MINUTE)
+    (last,) = cluster.serving("web")
+    assert EXCLUDED not in cluster.nodes[last.node].labels

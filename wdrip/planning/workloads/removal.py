@@ -93,6 +93,13 @@ def assess_removal(
     recreated = [
         pod.model_copy(update={"volumes": ()}) if pod.full_name in volume_users else pod for pod in moving
     ]
+    # A pod that is restarting can become Ready again only in the zone of its disk.
+    recreated += [
+        pod
+        for pod in evicted
+        if pod.volumes and pod.node in ready_nodes and must_move(pod)
+        if not is_serving(pod, ready_nodes) and pod.full_name not in volume_users
+    ]
     unplaced = _find_stranded(recreated, [*staying, *coming], on_node, replacements) if recreated else ()
     # A pod that is pinned to the Node of its local volume is reported with that volume, and not as stranded.
     stranded = [entry for entry in unplaced if not (entry.pinned and entry.pod.full_name in volume_users)]

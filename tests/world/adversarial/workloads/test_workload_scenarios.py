@@ -30,6 +30,7 @@ from tests.world.adversarial.workloads.history import (
     WorkloadStage,
 )
 from tests.world.adversarial.workloads.rules import CONSENT, HELD_AFTER
+from tests.world.machines import ZONES
 from wdrip.models.reconcile.step_kind import StepKind
 
 HOUR, MINUTE = timedelta(hours=1), timedelta(minutes=1)
@@ -373,3 +374,14 @@ def test_a_drain_spares_a_replica_that_becomes_the_last_ready_one_while_its_evic
     stage.run(15 * MINUTE)
     (last,) = cluster.serving("web")
     assert EXCLUDED not in cluster.nodes[last.node].labels
+
+
+def test_a_rollout_keeps_the_last_machine_in_the_zone_of_a_disk_whose_pod_is_not_ready(start):
+    stage = start(1, Workload("db", POOL, 1, storage=Storage.ZONAL))
+    (host,) = stage.cluster.workers(POOL)
+    stage.cluster.pods["db-0"].fails_probe = True
+    stage.patch_pool({"infra": {"zones": [zone for zone in ZONES if zone != host.zone]}})
+    stage.happen([EditsPool(0)])
+    stage.run(HOUR)
+    assert stage.cluster.pods["db-0"].node == host.node_name
+    assert "db-0 fits on no other Node" in stage.shown()

@@ -324,6 +324,14 @@ def test_pool_without_surge_keeps_its_last_machine_until_a_sold_out_launch_succe
     assert "pool a has 0 of 1 machines" not in reasons
 
 
+def test_failed_replacement_of_a_master_does_not_postpone_the_stall_of_a_change_that_cannot_stop() -> None:
+    world = ChangeWorld(1, 0)
+    outage = happens.Fails(0, Source.BUCKET, Lie.SILENT, 1, 2500)
+    world.play([Applies(400, 0, StepKind.JOIN_CONTROL_PLANE), happens.Hangs(400, 0), outage])
+    stall = next(event for event in world.loop.stalls.events if event.reason == "Stalled")
+    assert (stall.subject, "the bucket is unreachable" in stall.message) == ("masterset", True)
+
+
 def test_chain_takes_every_machine_through_each_minor_version() -> None:
     world = ChangeWorld(1, 2)
     world.play([Applies(0, minors=2)])

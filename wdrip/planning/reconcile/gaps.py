@@ -12,6 +12,7 @@ from functools import cached_property
 from wdrip.models.api.conditions import NEEDS_USER, Reason
 from wdrip.models.api.node_pool import Strategy
 from wdrip.models.base.refusal import describe_failure
+from wdrip.models.change.change import StageKind
 from wdrip.models.observation.cluster import ApiRead, MachineState, NodePoolState, NodeState, Observed
 from wdrip.models.observation.workload import NodeCapacity, PoolObservation, ScalingDecision
 from wdrip.models.reconcile.decision import Decision, Settled, Wait, first_of
@@ -196,6 +197,10 @@ def _measure_masters(plane: ControlPlane, decision: Decision) -> Gap:
 def _decide_masters(plane: ControlPlane, plan: Plan) -> Decision:
     """Return the masters' decision. It is a wait for a paused Node only if that explains all that is left."""
     decision = settle_notice(plan.masters)
+    is_rolling = plane.record is not None and plane.record.stage_kind is StageKind.ROLL_MASTERS
+    if isinstance(decision, Settled) and is_rolling and plane.outdated.ids:
+        # The replacement has failed, which is no progress. The masters are short until the change stops.
+        decision = settle_notice(plan.stage)
     if is_node_pause(decision):
         other = first_of((wait_for_reads(plane, ApiRead.NODES, ApiRead.MASTER_SET), plan_masters(plane)))
         if isinstance(other, Wait) and other.reason_code in _NEEDS_HEALTHY_MASTERS:

@@ -97,7 +97,8 @@ class ChangeJudge(Judge):
         super().note(attempts)
         launches = [attempt for attempt in attempts if attempt.step is StepKind.GROW_POOLS]
         self._unavailable -= {one.group for one in launches}
-        self._unavailable |= {one.group for one in launches if not one.subject.startswith("i-")}
+        created = {one.group for one in launches if one.subject.startswith("i-")}
+        self._unavailable |= {one.group for one in launches} - created
         failed = (attempt for attempt in attempts if attempt.outcome is Outcome.FAILED)
         self._suspects |= {one.subject for one in failed if one.step is StepKind.CHECK_MASTER or one.rollout}
 

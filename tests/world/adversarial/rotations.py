@@ -41,6 +41,8 @@ class RotationJudge(ChangeJudge):
         self._unreachable: dict[str, datetime] = {}
         """When no update could last have succeeded on a machine."""
         self._failures: Counter[str] = Counter()
+        self._failed_in: dict[str, str] = {}
+        """The stage in which an update of each machine has last failed."""
         self._retired: set[int] = set()
 
     def look(self) -> None:
@@ -55,6 +57,7 @@ class RotationJudge(ChangeJudge):
                 del self._failures[attempt.subject]
             elif attempt.step is _UPDATE and (host := self.cluster.hosts.get(attempt.subject)):
                 self._failures[host.id] += self._takes_update(host)
+                self._failed_in[host.id] = change.position if (change := self.record().change) else ""
 
     def begin(self, act: Act) -> None:
         super().begin(act)
@@ -96,7 +99,8 @@ class RotationJudge(ChangeJudge):
         """Whether an update has failed on a machine whose credentials were rejected before this rotation."""
         old = self.record().rotation.old
         is_from_before = old not in (host.trust.issuer, host.trust.other)
-        return host.rejected and is_from_before and self._failures[host.id] > 0
+        was_tried = self._failed_in.get(host.id) == self.record().change.position
+        return host.rejected and is_from_before and was_tried
 
     def _is_reachable(self, host: Host) -> bool:
         last = self._unreachable.get(host.id)

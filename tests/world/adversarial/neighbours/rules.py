@@ -224,7 +224,7 @@ class SharedJudge(Judge):
         for host in sick if can_buy and not braked and len(hosts) <= needed else ():
             yield f"heal {host.id}"
         # The surplus master is then the one that may be dead.
-        is_unsure = not group and not sick and not all(host.works for host in hosts)
+        is_unsure = not group and not sick and any(not host.works and host.etcd_works for host in hosts)
         if len(hosts) > needed and self._can_drain(hosts) and not braked and not is_unsure:
             yield f"shrink {name} to {needed}"
         pool = cluster.pools.get(group)

@@ -104,8 +104,9 @@ def _read_groups(
     if locations.has_local_volumes:
         # A snapshot of etcd that is older than a Node lacks that Node's volumes too.
         # Whether a user has deleted the Node instead is decided later in the pass.
-        empty = set(plane.memory.empty_machines)
-        lost = (name for name in data.keys() - plane.nodes if instance_of(name) not in empty)
+        empty, unseen = set(plane.memory.empty_machines), set(plane.memory.unseen_since_recovery)
+        unproven = (name for name in data if name not in plane.nodes or instance_of(name) in unseen)
+        lost = [name for name in unproven if instance_of(name) not in empty]
         data |= {name: LOST_VOLUMES for name in lost if not data[name].volumes}
     return data
 

@@ -339,6 +339,9 @@ class Memory(WorkflowState):
     """Instance ids of the worker nodes whose PersistentVolumes etcd may have lost, until they work again."""
     machines_with_data: tuple[str, ...] = Field((), exclude_if=lambda machines: not machines)
     """Instance ids of the broken worker nodes that were last observed with local volumes."""
+    unseen_since_recovery: tuple[str, ...] = Field((), exclude_if=lambda unseen: not unseen)
+    """Instance ids of the worker nodes that have not worked since a recovery. Their volumes may be newer than
+    the backup."""
     empty_machines: tuple[str, ...] = Field((), exclude_if=lambda empty: not empty)
     """Instance ids of the machines whose Nodes were last observed NotReady, and without local volumes."""
     failed_rejoins: tuple[str, ...] = Field((), exclude_if=lambda failed: not failed)

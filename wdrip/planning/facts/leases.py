@@ -50,7 +50,9 @@ def lease_symptoms(observation: ClusterObservation, restored: Container[str] = (
     for node in observation.nodes or ():
         renewed = node.lease_renewed
         is_odd = node.is_ready and renewed and max(newest - renewed, renewed - present) >= LEASE_FRESH
-        is_unproven = instance_of(node.name) in restored and not has_fresh_lease(node, observation.at)
+        # A lease that cannot be read has not changed.
+        is_stale = renewed is not None and not has_fresh_lease(node, observation.at)
+        is_unproven = is_stale and instance_of(node.name) in restored
         if is_unproven:
             yield f"{LEASE_UNPROVEN}/{node.name}"
         if is_odd or is_unproven or (node.ready is Health.UNKNOWN and is_alive(node, observation.at)):

@@ -164,7 +164,9 @@ def _update_first_seen(
     def with_times(keys: Iterable[str]) -> dict[str, datetime]:
         return {key: memory.first_seen.get(key, observation.at) for key in sorted(set(keys))}
 
-    old_leases = list(leases.lease_symptoms(observation, set(memory.lost_volumes)))
+    old_leases = list(
+        leases.lease_symptoms(observation, {*memory.lost_volumes, *memory.unseen_since_recovery})
+    )
     # This is a hash of all Node leases. Its first-seen time shows how long no lease has been renewed, which
     # reveals an API server with stale data.
     lease_digest = _lease_digest_symptom(observation)
@@ -339,6 +341,7 @@ def retain_workers(memory: Memory) -> Memory:
         pools=pools or None,
         held=memory.held,
         lost_volumes=tuple(dict.fromkeys((*held_for_data, *memory.machines_with_data, *memory.lost_volumes))),
+        unseen_since_recovery=tuple(id_ for id_ in joined if id_ not in memory.empty_machines),
         failed_rejoins=memory.failed_rejoins,
         network_check=memory.network_check,
         mounted_claims=memory.mounted_claims,

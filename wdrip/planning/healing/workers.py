@@ -62,7 +62,8 @@ def record_held(plane: ControlPlane) -> Memory:
     """
     memory = plane.memory
     subscribed = any(machine.subscribed_until for machine in plane.observation.machines)
-    remembered = memory.held or memory.lost_volumes or memory.machines_with_data
+    restored = {*memory.lost_volumes, *memory.unseen_since_recovery}
+    remembered = memory.held or restored or memory.machines_with_data
     if not plane.nodes_readable or not (remembered or plane.observation.node_data or subscribed):
         return memory
 
@@ -71,8 +72,7 @@ def record_held(plane: ControlPlane) -> Memory:
         if machine.status != "Running" or node is None or not node.is_ready or node.crashing:
             return False
         # A restored Node's status is as old as the backup.
-        is_restored = machine.instance_id in memory.lost_volumes
-        return not is_restored or leases.is_renewed(node, memory.first_seen, plane.at)
+        return machine.instance_id not in restored or leases.is_renewed(node, memory.first_seen, plane.at)
 
     machines = plane.observation.machines
     broken = {machine.instance_id for machine in machines if not is_healthy(machine)}
@@ -91,7 +91,12 @@ def record_held(plane: ControlPlane) -> Memory:
     with_data = tuple(
         one.instance_id for one in machines if one.instance_id in broken and _was_seen_with_data(plane, one)
     )
-    return memory.model_copy(update={"held": held, "lost_volumes": lost, "machines_with_data": with_data})
+    healthy = {machine.instance_id for machine in machines} - broken
+    unseen = tuple(
+        id_ for id_ in memory.unseen_since_recovery if id_ in memory.machines and id_ not in healthy
+    )
+    update = {"held": held, "lost_volumes": lost, "machines_with_data": with_data}
+    return memory.model_copy(update=update | {"unseen_since_recovery": unseen})
 
 
 def _was_seen_with_data(plane: ControlPlane, machine: MachineState) -> bool:

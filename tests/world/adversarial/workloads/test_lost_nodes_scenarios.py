@@ -467,3 +467,33 @@ def test_a_recovery_to_before_its_volume_does_not_cost_a_broken_worker_its_disk(
         recover(stage, monkeypatch, Forget.MASTERS)
         stage.run(45 * MINUTE)
         assert stage.loop.memory.held == (host.id,)
+
+
+@pytest.mark.parametrize("has_other_volumes", [True, False])
+def test_a_worker_that_broke_during_an_outage_is_held_if_the_cluster_has_local_volumes(
+    monkeypatch, has_other_volumes
+):
+    with start(POOL) as stage:
+        stage.run(15 * MINUTE)
+        hosts = stage.cluster.workers(POOL)
+        del stage.cluster.workloads["db"]
+        for host in hosts[:1] if has_other_volumes else hosts:
+            lose_volume(stage, host)
+        Breaks(0, 1, StepKind.REPLACE_SYSTEM_DISK, Part.KUBELET).happen(stage)
+        stage.pass_time(300)
+        recover(stage, monkeypatch, Forget.MASTERS)
+        stage.run(45 * MINUTE)
+        assert stage.loop.memory.held == ((hosts[0].id,) if has_other_volumes else ())
+        assert len(stage.sound(POOL)) == 3
+
+
+def test_a_worker_without_data_that_breaks_after_a_recovery_is_repaired(monkeypatch):
+    with start(POOL) as stage:
+        stage.run(15 * MINUTE)
+        del stage.cluster.workloads["db"]
+        host = stage.cluster.workers(POOL)[0]
+        lose_volume(stage, host)
+        recover(stage, monkeypatch, Forget.MASTERS)
+        stage.happen([Breaks(60, 1, StepKind.REPLACE_SYSTEM_DISK, Part.KUBELET)])
+        stage.run(45 * MINUTE)
+        assert (stage.loop.memory.held, host.works) == ((), True)

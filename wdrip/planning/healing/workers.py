@@ -87,14 +87,12 @@ def record_held(plane: ControlPlane) -> Memory:
         if one.node_pool and one.instance_id in memory.lost_nodes and plane.node_data(one) == LOST_VOLUMES
     )
     candidates = dict.fromkeys((*memory.lost_volumes, *lost_with_node))
-    lost = tuple(id_ for id_ in candidates if id_ in memory.machines and id_ not in cleared)
+    uncleared = memory.machines.keys() - cleared
+    lost = tuple(id_ for id_ in candidates if id_ in uncleared)
     with_data = tuple(
         one.instance_id for one in machines if one.instance_id in broken and _was_seen_with_data(plane, one)
     )
-    healthy = {machine.instance_id for machine in machines} - broken
-    unseen = tuple(
-        id_ for id_ in memory.unseen_since_recovery if id_ in memory.machines and id_ not in healthy
-    )
+    unseen = tuple(id_ for id_ in memory.unseen_since_recovery if id_ in uncleared)
     update = {"held": held, "lost_volumes": lost, "machines_with_data": with_data}
     return memory.model_copy(update=update | {"unseen_since_recovery": unseen})
 

@@ -319,7 +319,8 @@ class Applies(Request):
         present = minor(record.kubernetes_version)[1]
         # While masters run two versions, only an upgrade to the newer one is accepted.
         mixed = any(host.minor != present for host in cluster.masters())
-        if (world.change and world.change.is_active) or (mixed and not self.minors):
+        is_behind = any(host.minor < present for host in cluster.masters())
+        if (world.change and world.change.is_active) or (mixed and not self.minors) or is_behind:
             return
         chain = [minor_package(present + step + 1) for step in range(self.minors)]
         if not chain:

@@ -131,7 +131,11 @@ class StallJudge:
                 self._steady[group] = steady[group] if is_same else (state, now)
 
     def _hides_distance(self, group: str) -> bool:
-        return self.hides_pools() or not (group or self.judge().cluster.serves())
+        cluster = self.judge().cluster
+        # The members of etcd are read through Cloud Assistant.
+        is_lost = all(cluster.loses(Source.ASSISTANT, host.id) for host in cluster.masters())
+        shows_masters = cluster.serves() and not (is_lost or cluster.is_silent(Source.ASSISTANT))
+        return self.hides_pools() or not (group or shows_masters)
 
     def _list_declared(self) -> dict[str, tuple[int, object]]:
         """Return the size of each group, and a value that changes with the rest of its declared state."""

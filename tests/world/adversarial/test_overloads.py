@@ -10,9 +10,20 @@ from starters.client.health import build_status
 from starters.status import _exit_code
 from tests.advice.follow import find_arguments
 from tests.world.adversarial.changes import Applies, ChangeWorld
-from tests.world.adversarial.history import POOL, Masters, Overloaded, Paused, Resumed, Stage
+from tests.world.adversarial.history import (
+    POOL,
+    Breaks,
+    Fails,
+    Masters,
+    Overloaded,
+    Part,
+    Paused,
+    Resumed,
+    Stage,
+)
 from tests.world.adversarial.rules import RuleBroken
 from tests.world.adversarial.settings import AFTER, LASTS, MACHINES, SEEDS, SOURCES, USERS, WHICH, WORKERS
+from tests.world.adversarial.sources import Lie, Source
 from tests.world.load import STARVED, load_output
 from tests.world.machines import Load
 from wdrip.models.api.conditions import Reason
@@ -235,6 +246,12 @@ def test_a_master_that_is_too_slow_for_a_rollout_is_resized_during_a_pause():
     assert run(stage, 5) == []
     assert not stage.unfinished()
     assert notifications(stage)[-1].resolved
+
+
+def test_the_end_of_an_overload_is_progress_if_the_masters_could_not_be_counted_before():
+    outage = Fails(0, Source.ASSISTANT, Lie.SILENT, 1, 2500)
+    fault = Breaks(1500, 1, StepKind.REPLACE_SYSTEM_DISK, Part.KUBELET)
+    ChangeWorld(3, 0).play([outage, fault, Overloaded(400, 0, Load.HIGH, 800)])
 
 
 @pytest.mark.timeout(900)

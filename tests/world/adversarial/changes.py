@@ -93,6 +93,10 @@ class ChangeJudge(Judge):
             if pool.spec.strategy or self.record().stage_kind is StageKind.ROLL_POOLS:
                 self._strategies.setdefault(name, set()).add(pool.spec.strategy or Strategy())
 
+    def counts_as_declared(self, host: Host) -> bool:
+        """A machine that has failed its check in a rollout brings its pool no closer."""
+        return super().counts_as_declared(host) and host.id not in self._unproven
+
     def note(self, attempts: tuple[Attempt, ...]) -> None:
         super().note(attempts)
         launches = [attempt for attempt in attempts if attempt.step is StepKind.GROW_POOLS]

@@ -332,6 +332,15 @@ def test_failed_replacement_of_a_master_does_not_postpone_the_stall_of_a_change_
     assert (stall.subject, "the bucket is unreachable" in stall.message) == ("masterset", True)
 
 
+def test_deletion_of_a_broken_outdated_machine_is_no_progress_even_if_one_may_be_unavailable() -> None:
+    world = ChangeWorld(1, 1)
+    began = world.cluster.now()
+    fault = happens.Breaks(0, 1, StepKind.DELETE_MACHINE, happens.Part.KUBELET)
+    world.play([fault, EditsPool(0, 1, 1, fails=True), happens.NoStock(400, 2500)])
+    stall = next(event for event in world.loop.stalls.events if event.reason == "Stalled")
+    assert stall.at - began < timedelta(minutes=40)
+
+
 def test_chain_takes_every_machine_through_each_minor_version() -> None:
     world = ChangeWorld(1, 2)
     world.play([Applies(0, minors=2)])

@@ -16,7 +16,7 @@ from wdrip.models.change.change import StageKind
 from wdrip.models.observation.cluster import ApiRead, MachineState, NodePoolState, NodeState, Observed
 from wdrip.models.observation.workload import NodeCapacity, PoolObservation, ScalingDecision
 from wdrip.models.reconcile.decision import Decision, Settled, Wait, first_of
-from wdrip.models.reconcile.memory import Outcome, PoolMemory
+from wdrip.models.reconcile.memory import Outcome, PoolMemory, pool_group
 from wdrip.models.reconcile.shortfall import IMPAIRED_NODES
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.change.proxy_mode import count_turns_left
@@ -81,8 +81,8 @@ class Gap:
     """The machines that need no replacement, whether they work or not."""
     leftover: int = 0
     """Everything else that must go, such as outdated machines."""
-    max_unavailable: int = 0
-    """How many outdated machines may go before they have a replacement."""
+    vacated: int = 0
+    """How many outdated machines may lack a replacement because a rollout has removed them first."""
     is_measured: bool = True
     """False if the counts could not be read."""
     replaced: datetime | None = None
@@ -98,7 +98,7 @@ class Gap:
 
     def with_lost_machines(self, leftover_before: int) -> "Gap":
         """Keep counting the outdated machines that have gone without a replacement: a loss is no progress."""
-        unreplaced = min(leftover_before, self.size - self.good - self.max_unavailable)
+        unreplaced = min(leftover_before, self.size - self.good - self.vacated)
         return replace(self, leftover=max(self.leftover, unreplaced))
 
 
@@ -291,9 +291,14 @@ class _Pool:
             good=sum(machine.instance_id not in outdated for machine in usable),
             staying=sum(machine.instance_id not in outdated for machine in active),
             leftover=len(outdated),
-            max_unavailable=(pool.spec.strategy or Strategy()).limits(size)[1],
+            vacated=self._count_vacated(size),
             replaced=_find_last_replacement(plane, usable) if is_replacing else None,
         )
+
+    def _count_vacated(self, size: int) -> int:
+        group = pool_group(self.pool.name)
+        removed = sum(attempt.vacated and attempt.group == group for attempt in self.plane.memory.attempts)
+        return min(removed, (self.pool.spec.strategy or Strategy()).limits(size)[1])
 
     def _list_outdated(self) -> set[str]:
         """Return the machines that differ from new ones.

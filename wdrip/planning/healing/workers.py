@@ -80,13 +80,15 @@ def record_held(plane: ControlPlane) -> Memory:
     held = tuple(instance for instance in dict.fromkeys((*memory.held, *newly_held)) if instance in broken)
     # A machine that ECS omits stays in `lost_volumes`, because nothing else could renew its hold.
     cleared = {one.instance_id for one in machines if is_healthy(one) or plane.node_data(one).volumes}
-    # A Node that registers again does not bring its volumes back.
-    lost_with_node = (
+    # A Node that registers again does not bring its volumes back, and the deletion of the cluster's other
+    # local volumes says nothing about this machine's.
+    doubted = {*memory.lost_nodes, *memory.unseen_since_recovery}
+    newly_lost = (
         one.instance_id
         for one in machines
-        if one.node_pool and one.instance_id in memory.lost_nodes and plane.node_data(one) == LOST_VOLUMES
+        if one.node_pool and one.instance_id in doubted and plane.node_data(one) == LOST_VOLUMES
     )
-    candidates = dict.fromkeys((*memory.lost_volumes, *lost_with_node))
+    candidates = dict.fromkeys((*memory.lost_volumes, *newly_lost))
     uncleared = memory.machines.keys() - cleared
     lost = tuple(id_ for id_ in candidates if id_ in uncleared)
     with_data = tuple(

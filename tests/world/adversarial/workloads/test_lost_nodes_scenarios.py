@@ -487,6 +487,22 @@ def test_a_worker_that_broke_during_an_outage_is_held_if_the_cluster_has_local_v
         assert len(stage.sound(POOL)) == 3
 
 
+def test_a_worker_that_broke_during_an_outage_stays_held_when_the_other_local_volumes_go(monkeypatch):
+    with start(POOL) as stage:
+        stage.run(15 * MINUTE)
+        broken, *others = stage.cluster.workers(POOL)
+        del stage.cluster.workloads["db"]
+        lose_volume(stage, broken)
+        Breaks(0, 1, StepKind.REPLACE_SYSTEM_DISK, Part.KUBELET).happen(stage)
+        stage.pass_time(300)
+        recover(stage, monkeypatch, Forget.MASTERS)
+        stage.run(45 * MINUTE)
+        for host in others:
+            lose_volume(stage, host)
+        stage.run(15 * MINUTE)
+        assert stage.loop.memory.held == (broken.id,)
+
+
 def test_a_worker_without_data_that_breaks_after_a_recovery_is_repaired(monkeypatch):
     with start(POOL) as stage:
         stage.run(15 * MINUTE)

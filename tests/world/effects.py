@@ -29,6 +29,9 @@ Failures = dict[tuple[str, str], str]
 
 def attempts_of(act: Act, failures: Failures, started: datetime, finished: datetime) -> tuple[Attempt, ...]:
     """Return the attempts that record a step that ended."""
+    target = act.target
+    replacements = dict(zip(target.instance_ids, target.heirs, strict=False))
+    is_rollout_removal = act.step is StepKind.SHRINK_POOL and target.rollout
     return tuple(
         Attempt(
             subject=subject,
@@ -38,7 +41,8 @@ def attempts_of(act: Act, failures: Failures, started: datetime, finished: datet
             finished=finished,
             outcome=Outcome.FAILED if failure else Outcome.DONE,
             detail=failure,
-            rollout=any(launch.rollout for launch in act.target.launches),
+            rollout=any(launch.rollout for launch in target.launches),
+            vacated=is_rollout_removal and not failure and not replacements.get(subject),
         )
         for (subject, group), failure in failures.items()
     )

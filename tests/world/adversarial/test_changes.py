@@ -332,8 +332,10 @@ def test_failed_replacement_of_a_master_does_not_postpone_the_stall_of_a_change_
     assert (stall.subject, "the bucket is unreachable" in stall.message) == ("masterset", True)
 
 
-def test_deletion_of_a_broken_outdated_machine_is_no_progress_even_if_one_may_be_unavailable() -> None:
-    world = ChangeWorld(1, 1)
+@pytest.mark.parametrize("earlier", [[], [EditsPool(0, 0, 1)]], ids=["first rollout", "second rollout"])
+def test_deletion_of_a_broken_outdated_machine_is_no_progress_even_if_one_may_be_unavailable(earlier) -> None:
+    world = observed_world(1)
+    world.play(earlier)
     began = world.cluster.now()
     fault = happens.Breaks(0, 1, StepKind.DELETE_MACHINE, happens.Part.KUBELET)
     world.play([fault, EditsPool(0, 1, 1, fails=True), happens.NoStock(400, 2500)])

@@ -249,11 +249,16 @@ def _lacks_last_machine(plane: ControlPlane, pool: NodePoolState) -> bool:
     attempts = _list_attempts(plane, pool)
     if plane.record.stage_kind is StageKind.ROLL_POOLS:
         return any(attempt.step is StepKind.SHRINK_POOL for attempt in attempts)
+    return count_vacated(attempts) > 0
+
+
+def count_vacated(attempts: Iterable[Attempt]) -> int:
+    """Count the machines that a pool's rollouts have removed first, and that no launch has replaced yet."""
     missing = 0
     for attempt in attempts:
         is_launched = attempt.step is StepKind.GROW_POOLS and attempt.outcome is Outcome.DONE
         missing = max(0, missing + attempt.vacated - is_launched)
-    return missing > 0
+    return missing
 
 
 def _retried_at(plane: ControlPlane, pool: NodePoolState) -> datetime | None:

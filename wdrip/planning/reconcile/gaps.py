@@ -38,7 +38,7 @@ from wdrip.planning.pools.autoscaler.startup import StuckNode, find_stuck_node, 
 from wdrip.planning.pools.backoff import why_unavailable, why_zone_is_unavailable
 from wdrip.planning.pools.disk_zones import is_waiting
 from wdrip.planning.pools.machines import MAX_HELD, PoolMachines, classify_machines
-from wdrip.planning.pools.outdated import find_due
+from wdrip.planning.pools.outdated import count_vacated, find_due
 from wdrip.planning.pools.reclaims import list_unhandled
 from wdrip.planning.pools.scale import plan_pool
 from wdrip.planning.pools.size import effective_size
@@ -297,7 +297,7 @@ class _Pool:
 
     def _count_vacated(self, size: int) -> int:
         group = pool_group(self.pool.name)
-        removed = sum(attempt.vacated and attempt.group == group for attempt in self.plane.memory.attempts)
+        removed = count_vacated(attempt for attempt in self.plane.memory.attempts if attempt.group == group)
         return min(removed, (self.pool.spec.strategy or Strategy()).limits(size)[1])
 
     def _list_outdated(self) -> set[str]:

@@ -32,6 +32,7 @@ from wdrip.planning.pools.drain import (
     plan_drain,
 )
 from wdrip.planning.workloads.readiness import find_unready, merge_ready_counts, split_workload
+from wdrip.planning.workloads.removal import spares_last_replicas
 
 ROUND_SECONDS = 3.0
 """The pause between rounds: most pods take longer to terminate, and budgets are updated within a second."""
@@ -244,6 +245,22 @@ def record_ready_counts(api: ClusterApi, name: str, expected: Mapping[str, int])
     if (text := json.dumps(expected, sort_keys=True)) != stored:
         api.change_node(name, {"metadata": {"annotations": {names.ANNOTATION_READY_BEFORE_DRAIN: text}}})
     return expected
+
+
+def check_last_replicas(
+    api: ClusterApi, workloads: Collection[str], drained: Collection[str], keep: Collection[str]
+) -> bool:
+    """True if the drain would still spare the workloads' last Ready replicas. Raises the client's errors.
+
+    Replicas can fail during a drain, so each round reads them again, but only in their namespaces.
+    """
+    namespaces = sorted({split_workload(workload)[0] for workload in workloads})
+    if not namespaces:
+        return True
+    listed = (pod_state(pod) for namespace in namespaces for pod in api.list_namespace_pods(namespace))
+    pods = [pod for pod in listed if pod.workload in workloads]
+    ready_nodes = {node.name for node in map(node_state, api.list_node_summaries()) if node.is_ready}
+    return spares_last_replicas(pods, ready_nodes, drained, keep)
 
 
 def read_unready(

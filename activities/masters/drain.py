@@ -7,7 +7,7 @@ from functools import partial
 
 from temporalio import activity
 
-from activities.machine.drain import drain, read_unready, record_ready_counts
+from activities.machine.drain import check_last_replicas, drain, read_unready, record_ready_counts
 from activities.machine.local_data import check_local_volumes, read_workload
 from activities.machine.node_labels import carry_over
 from activities.support.waiting import WaitHeartbeat, pause
@@ -19,8 +19,7 @@ from wdrip.models.observation.workload import Workload
 from wdrip.models.reconcile.decision import Target
 from wdrip.planning.masters.rollout import count_required_ready, describe_blocked, plan_master_evictions
 from wdrip.planning.pools.drain import DrainOutcome
-from wdrip.planning.workloads.readiness import EvictionPlan
-from wdrip.planning.workloads.removal import list_ready_nodes, spares_last_replicas
+from wdrip.planning.workloads.removal import list_ready_nodes
 
 POLL_SECONDS = 1.0
 
@@ -47,7 +46,8 @@ def drain_working_master(api: ClusterApi, machine: MachineState, target: Target,
         if plan.blocker:
             break
         expected = record_ready_counts(api, node, plan.ready)
-        result = drain(api, node, policy, None, plan.keep, partial(_spares_last_replicas, api, node, plan))
+        is_safe = partial(check_last_replicas, api, {*plan.ready, *plan.delayed}, [node], plan.keep)
+        result = drain(api, node, policy, None, plan.keep, is_safe)
         if result.outcome is DrainOutcome.IN_PROGRESS:
             plan = replace(plan, blocker=f"a workload has no Ready replica outside the Node {node}")
             continue
@@ -58,11 +58,6 @@ def drain_working_master(api: ClusterApi, machine: MachineState, target: Target,
         if not plan.keep:
             return
     raise PermanentError(plan.blocker or f"pod {min(plan.keep)} has no Ready replica on another Node")
-
-
-def _spares_last_replicas(api: ClusterApi, node: str, plan: EvictionPlan) -> bool:
-    """True if the plan still spares each workload's last Ready replica. Replicas can fail during a drain."""
-    return spares_last_replicas(read_workload(api), [node], plan.ready, plan.keep)
 
 
 def _await_ready(

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from activities.api.admission import why_pods_cannot_move
 from activities.api.session import cluster_api
-from activities.machine.drain import drain, read_pods, read_unready, write_evicted
+from activities.machine.drain import check_last_replicas, drain, read_pods, read_unready, write_evicted
 from activities.machine.local_data import (
     MachineHeldError,
     check_local_volumes,
@@ -48,7 +48,7 @@ from wdrip.planning.pools.batch import Batch, can_grow_back, plan_batch, predict
 from wdrip.planning.pools.drain import DrainOutcome, DrainRound
 from wdrip.planning.pools.node_labels import find_user_labels, plan_carry_over
 from wdrip.planning.pools.shrink import confirm_removals
-from wdrip.planning.workloads.removal import assess_removal, spares_last_replicas
+from wdrip.planning.workloads.removal import assess_removal
 from wdrip.planning.workloads.reservation import Reservation
 from wdrip.planning.workloads.scheduling import needs_eviction
 
@@ -198,14 +198,9 @@ class _Removal:
         return drain(api, node.name, self.pool.spec.drain, should_stop, self.batch.keep, self._may_evict)
 
     def _spares_last_replicas(self) -> bool:
-        """True if draining the batch now would spare each workload's last Ready replica.
-
-        The pods are read again, because replicas can fail during a drain.
-        """
+        """True if draining the batch now would spare each workload's last Ready replica."""
         evicted = self.batch.evicted
-        if not evicted:
-            return True
-        return spares_last_replicas(read_workload(self.api), evicted.nodes, evicted.ready, self.batch.keep)
+        return not evicted or check_last_replicas(self.api, evicted.ready, evicted.nodes, self.batch.keep)
 
     def _may_evict(self) -> bool:
         """Like `_spares_last_replicas`, but a Node with a last replica also returns to the load balancers."""

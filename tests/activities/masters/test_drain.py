@@ -165,8 +165,16 @@ def test_pod_that_needs_the_old_node_gone_for_its_topology_spread_is_not_awaited
     assert (failure(drain()), api.ready_after_evictions) == ("", [1])
 
 
-def test_pod_that_becomes_the_last_ready_replica_while_its_eviction_is_refused_stays(api, drain):
-    api.add("web-1")
+@pytest.mark.parametrize("has_local_volume", [False, True])
+def test_pod_that_becomes_the_last_ready_replica_while_its_eviction_is_refused_stays(
+    api, drain, has_local_volume
+):
+    if has_local_volume:
+        add_database(api)
+        give_consent(api)
+        api.pods[0]["metadata"]["ownerReferences"][0]["name"] = "web"
+    else:
+        api.add("web-1")
     other = api.add("web-2", HEIR)
     api.starts = False
 

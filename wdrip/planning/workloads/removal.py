@@ -107,11 +107,13 @@ def assess_removal(
 
 
 def spares_last_replicas(
-    workload: Workload, nodes: Collection[str], protected: Collection[str], keep: Collection[str]
+    pods: Sequence[PodState], ready_nodes: Collection[str], drained: Collection[str], keep: Collection[str]
 ) -> bool:
-    """True if a drain that skips the pods in `keep` leaves each protected workload a Ready pod."""
-    last_replicas = assess_removal(workload, nodes).last_replicas
-    return all(pod.full_name in keep for pod in last_replicas if pod.workload in protected)
+    """True if a drain that skips the pods in `keep` leaves a Ready pod to each workload that has several."""
+    staying = (pod for pod in pods if pod.node not in drained or pod.full_name in keep)
+    unserved = count_ready(pods, ready_nodes).keys() - count_ready(staying, ready_nodes).keys()
+    replicas = count_replicas(pods)
+    return all(replicas[workload] <= 1 for workload in unserved)
 
 
 def _find_last_replicas(

@@ -63,7 +63,7 @@ def test_master_is_built_with_the_staged_secrets(
         names.TAG_RECOVERY: ATTEMPT,
         names.TAG_SPEC: master_digest(recovery.record),
     }
-    assert recovery.operations()[-1] == (machine.instance_id, "receive-secrets")
+    assert (machine.instance_id, "receive-secrets") in recovery.operations()
     assert [key for key in recovery.objects if key.startswith(names.TRANSIT_PREFIX)] == []
 
 

@@ -79,7 +79,10 @@ def record_held(plane: ControlPlane) -> Memory:
     newly_held = [step.subject for step in _plan_steps(plane) if isinstance(step, Wait) and _is_hold(step)]
     held = tuple(instance for instance in dict.fromkeys((*memory.held, *newly_held)) if instance in broken)
     # A machine that ECS omits stays in `lost_volumes`, because nothing else could renew its hold.
-    cleared = {one.instance_id for one in machines if is_healthy(one) or plane.node_data(one).volumes}
+    with_volumes = {one.instance_id for one in machines if plane.node_data(one).volumes}
+    # A machine whose volumes a recovery has restored may have newer ones too.
+    incomplete = with_volumes.intersection(memory.unseen_since_recovery)
+    cleared = {one.instance_id for one in machines if is_healthy(one)} | (with_volumes - incomplete)
     # A Node that registers again does not bring its volumes back, and the deletion of the cluster's other
     # local volumes says nothing about this machine's.
     doubted = {*memory.lost_nodes, *memory.unseen_since_recovery}
@@ -88,7 +91,7 @@ def record_held(plane: ControlPlane) -> Memory:
         for one in machines
         if one.node_pool and one.instance_id in doubted and plane.node_data(one) == LOST_VOLUMES
     )
-    candidates = dict.fromkeys((*memory.lost_volumes, *newly_lost))
+    candidates = dict.fromkeys((*memory.lost_volumes, *newly_lost, *sorted(incomplete)))
     uncleared = memory.machines.keys() - cleared
     lost = tuple(id_ for id_ in candidates if id_ in uncleared)
     with_data = tuple(

@@ -303,11 +303,14 @@ def test_a_worker_stays_held_after_a_recovery_to_before_its_volume(monkeypatch, 
             assert host.id not in stage.cluster.hosts
 
 
-def test_deleting_a_volume_that_a_recovery_has_restored_ends_the_hold(monkeypatch):
+def test_deleting_a_restored_volume_is_no_consent_to_lose_newer_ones(monkeypatch):
     with start(POOL) as stage:
         host = hold(stage)
         recover(stage, monkeypatch, Forget.MASTERS)
         lose_volume(stage, host)
+        stage.run(10 * MINUTE)
+        assert stage.loop.memory.held == (host.id,)
+        stage.happen([Consents(0, 1, None)])
         stage.run(10 * MINUTE)
         assert host.id not in stage.cluster.hosts
 
@@ -369,6 +372,19 @@ def test_deleting_the_nodes_of_broken_machines_without_data_replaces_them_althou
         ids = {host.id for host in empty}
         stage.run(45 * MINUTE, until=lambda: ids.isdisjoint(stage.cluster.hosts))
         assert ids.isdisjoint(stage.cluster.hosts)
+
+
+def test_a_worker_that_was_broken_without_data_is_not_held_although_the_backup_lacks_its_node(monkeypatch):
+    with WorkloadStage(1, 3, workloads=(Workload("db", POOL, 1, storage=Storage.LOCAL),)) as stage:
+        stage.loop.turn()
+        hosts = [*stage.cluster.masters(), *stage.cluster.workers(POOL)]
+        host = next(one for one in stage.sound(POOL) if not stage.cluster.data_on(one.node_name))
+        stage.happen([Breaks(0, hosts.index(host), StepKind.DELETE_MACHINE, Part.KUBELET)])
+        stage.run(15 * MINUTE, until=lambda: host.id in stage.loop.memory.empty_machines)
+        stage.cluster.delete_node(host.node_name)
+        recover(stage, monkeypatch, Forget.MASTERS)
+        stage.run(60 * MINUTE, until=lambda: host.id not in stage.cluster.hosts)
+        assert host.id not in stage.cluster.hosts
 
 
 def test_a_hold_for_a_subscription_ends_with_it_after_a_recovery(monkeypatch):

@@ -1,6 +1,6 @@
 """Draining and deleting the machines of a pool."""
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 
@@ -37,7 +37,13 @@ from wdrip.clients.kubernetes.objects.nodes import node_state
 from wdrip.errors import InvalidInput, PermanentError, TakenOverError, TemporaryError, WdripError
 from wdrip.models.cluster.digests import reserves_resources
 from wdrip.models.observation.cluster import ClusterObservation, MachineState, NodePoolState
-from wdrip.models.observation.workload import INSTANCE_TYPE, SCALE_DOWN_DISABLED, NodeCapacity, Workload
+from wdrip.models.observation.workload import (
+    INSTANCE_TYPE,
+    SCALE_DOWN_DISABLED,
+    NodeCapacity,
+    UnreadyWorkload,
+    Workload,
+)
 from wdrip.models.reconcile.cause import Cause
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Attempt, Outcome
@@ -228,7 +234,7 @@ class _Removal:
 
     def _finish(self, last_round: DrainRound, volumes: str) -> Attempt | None:
         """Delete or keep the machine after its drain. Return None if a later step must continue."""
-        instance_id, kept_pods = self.machine.instance_id, self.batch.keep
+        instance_id, kept_pods, evicted = self.machine.instance_id, self.batch.keep, self.batch.evicted
         if last_round.outcome is DrainOutcome.GAVE_UP:
             budget = last_round.blocked[0].budget if last_round.blocked else ""
             return self._abandon(self._attempt(Outcome.FAILED, last_round.message, blocked_by=budget))
@@ -239,6 +245,9 @@ class _Removal:
             return None
         if instance_id not in _recheck_removals(self.clients, self.task, self.api):
             return self._abandon(self._attempt(Outcome.DONE, "the machine no longer has to be removed"))
+        if evicted and (unready := self._read_unready(evicted.copies, excluded=evicted.nodes)):
+            why = f"it was not deleted, because it may have the only copy of some data: {unready.message}"
+            return self._abandon(keep_for_workloads(self.task, instance_id, why))
         return self._delete(last_round, volumes)
 
     def _has_unready_workloads(self) -> bool:
@@ -247,8 +256,16 @@ class _Removal:
         # With `after_deletion`, the pods may be unable to start until the machine is gone.
         if evicted is None or evicted.after_deletion:
             return False
+        return self._read_unready(evicted.ready) is not None
+
+    def _read_unready(
+        self, expected: Mapping[str, int], excluded: Collection[str] = ()
+    ) -> UnreadyWorkload | None:
+        """Return a workload that has fewer Ready pods than expected, not counting the `excluded` Nodes."""
+        if not expected:
+            return None
         ready_nodes = {node.name for node in map(node_state, self.api.list_node_summaries()) if node.is_ready}
-        return read_unready(self.api, evicted.ready, ready_nodes) is not None
+        return read_unready(self.api, expected, ready_nodes.difference(excluded))
 
     def _delete(self, last_round: DrainRound, volumes_before: str) -> Attempt:
         """Delete the drained machine and its Node. volumes_before: describes its volumes before the drain."""

@@ -186,3 +186,51 @@ def test_pod_that_becomes_the_last_ready_replica_while_its_eviction_is_refused_s
     api.evict = refuse_once
     assert "web-2: ImagePullBackOff" in failure(drain())
     assert api.ready_after_evictions == []
+
+
+def add_replicated_database(api):
+    """Add db-0 with a local volume that may be deleted, and return db-1, which runs on the new master."""
+    add_database(api)
+    give_consent(api)
+    api.pods[0]["metadata"]["ownerReferences"][0]["name"], api.starts = "web", False
+    return api.add("db-1", HEIR)
+
+
+def test_replica_that_is_not_ready_keeps_its_volume_while_the_other_is_not_ready_either(api, drain):
+    other = add_replicated_database(api)
+    api.pods[0]["status"] = {"phase": "Running", "conditions": [{"type": "Ready", "status": "False"}]}
+    other["status"] = PULLING
+    assert (bool(failure(drain())), api.changes) == (True, [])
+    other["status"] = {"phase": "Running"}
+    assert failure(drain()) == ""
+
+
+def test_every_try_fails_while_the_other_copy_of_an_evicted_replica_is_not_ready(api, drain):
+    other, evict = add_replicated_database(api), api.evict
+
+    def evict_and_fail(namespace: str, pod: str) -> str:
+        other["status"] = PULLING
+        return evict(namespace, pod)
+
+    api.evict = evict_and_fail
+    for _ in range(2):
+        assert "has 0 of 1 Ready pods" in failure(drain())
+    other["status"] = {"phase": "Running"}
+    assert failure(drain()) == ""
+
+
+def test_replica_that_loses_its_volume_is_not_awaited_in_a_drain_of_two_rounds(api, drain):
+    add_replicated_database(api)
+    for name in ("dns-1", "dns-2"):
+        api.add(name)["metadata"]["ownerReferences"][0]["name"] = "dns"
+
+    def evict(namespace: str, pod: str) -> str:
+        ScriptedApi.evict(api, namespace, pod)
+        if pod.startswith("dns"):
+            api.add(f"{pod}-new", HEIR)["metadata"]["ownerReferences"][0]["name"] = "dns"
+        else:
+            api.add(pod, "", PULLING)
+        return ""
+
+    api.evict = evict
+    assert (failure(drain()), api.list_pods(NODE)) == ("", [])

@@ -74,6 +74,23 @@ def test_second_replica_keeps_its_volume_until_the_first_is_ready_again(cluster,
         assert set(old) - cluster.nodes() == {first}
 
 
+def test_evicted_replica_keeps_its_volume_if_another_fails_during_the_drain(cluster, monkeypatch):
+    old = cluster.start(3, drain=REPLICATED)
+    cluster.add_replicated_database()
+    evict = cluster.api.evict
+
+    def evict_and_fail(namespace, pod):
+        other = next(one for one in cluster.pods_of("db") if one["metadata"]["name"] != pod)
+        other["status"]["conditions"] = [{"type": "Ready", "status": "False"}]
+        return evict(namespace, pod)
+
+    monkeypatch.setattr(cluster.api, "evict", evict_and_fail)
+    cluster.apply(3, **EDIT, drain=REPLICATED)
+    cluster.run(14)
+    assert cluster.evictions()
+    assert (set(old) - cluster.nodes(), cluster.cordoned()) == (set(), set())
+
+
 def test_ignored_preflight_takes_one_replica_at_a_time_if_the_pool_replicates(cluster):
     old = cluster.start(3, drain=REPLICATED)
     cluster.add_replicated_database()

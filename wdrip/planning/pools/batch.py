@@ -120,14 +120,17 @@ def _workloads_to_await(
 
     resumed: if the drain was interrupted, the workloads that it evicted before. They are included.
     """
-    ready, after_deletion = dict(plan.ready), plan.after_deletion
+    ready, after_deletion, copies = dict(plan.ready), plan.after_deletion, dict(plan.copies)
     if resumed:
+        copies = resumed.copies | copies
         ready = merge_ready_counts(ready, resumed.ready)
         # `after_deletion` postpones the wait until the machines are deleted. Carry that over, unless the plan
         # keeps some pods on these machines until the wait is over.
         after_deletion |= resumed.after_deletion and not plan.keep
-    evicted = EvictedWorkloads(since=now, nodes=tuple(nodes), ready=ready, after_deletion=after_deletion)
-    return evicted if ready else None
+    evicted = EvictedWorkloads(
+        since=now, nodes=tuple(nodes), ready=ready, after_deletion=after_deletion, copies=copies
+    )
+    return evicted if ready or copies else None
 
 
 def can_grow_back(workload: Workload, pool: NodePoolState) -> bool:

@@ -282,10 +282,10 @@ class MachineSteps:
         return policy.model_copy(update={"timeout_seconds": timeout})
 
     def _drain_working_master(self, task: StepCall) -> None:
-        machine = self._require_machine(task)
+        machine, mounts = self._require_machine(task), recall_mounts(self._clients, task.cluster)
         with cluster_api(self._clients, task.record) as api:
             try:
-                drain_working_master(api, machine, task.act.target, MASTER_DRAIN)
+                drain_working_master(api, machine, task.act.target, MASTER_DRAIN, mounts)
             except TemporaryError as error:
                 # If the API server is down, this check raises, and Temporal retries the activity. Any other
                 # error is made permanent, because retries delay all healing.

@@ -31,9 +31,12 @@ from wdrip.planning.pools.drain import (
     drain_start_time,
     plan_drain,
 )
+from wdrip.planning.workloads.copies import why_last_copy
 from wdrip.planning.workloads.readiness import find_unready, merge_ready_counts, split_workload
 from wdrip.planning.workloads.removal import spares_last_replicas
 
+COPIES_DEADLINE = timedelta(minutes=1)
+"""An eviction can disturb the other replicas briefly, for example by starting an election."""
 ROUND_SECONDS = 3.0
 """The pause between rounds: most pods take longer to terminate, and budgets are updated within a second."""
 
@@ -261,6 +264,32 @@ def check_last_replicas(
     pods = [pod for pod in listed if pod.workload in workloads]
     ready_nodes = {node.name for node in map(node_state, api.list_node_summaries()) if node.is_ready}
     return spares_last_replicas(pods, ready_nodes, drained, keep)
+
+
+def await_copies(api: ClusterApi, node: str, claims: Collection[str]) -> str:
+    """Wait until the other replicas of the Node's local volumes are Ready. Return why not at the deadline.
+
+    claims: `namespace/name` of the volumes' claims. A Node that is not Ready needs no other replica.
+    """
+    since = datetime.now(UTC)
+    until = since + COPIES_DEADLINE
+    while claims and (why := _why_last_copy(api, node, claims)):
+        if datetime.now(UTC) >= until:
+            return why
+        what = f"the other replicas of the local volumes of {node} to be Ready"
+        activity.heartbeat(WaitHeartbeat(waiting_for=what, since=since, until=until, seen=why))
+        pause(ROUND_SECONDS)
+    return ""
+
+
+def _why_last_copy(api: ClusterApi, node: str, claims: Collection[str]) -> str:
+    namespaces = sorted({claim.partition("/")[0] for claim in claims})
+    try:
+        ready_nodes = {one.name for one in map(node_state, api.list_node_summaries()) if one.is_ready}
+        pods = [pod_state(pod) for namespace in namespaces for pod in api.list_namespace_pods(namespace)]
+    except WdripError as error:
+        return f"cannot check whether its local volumes have other copies: {error}"
+    return why_last_copy(claims, pods, ready_nodes) if node in ready_nodes else ""
 
 
 def read_unready(

@@ -73,6 +73,14 @@ def read_node_data(api: ClusterApi, node: str, mounted_before: Iterable[str] = (
         return NodeData(unknown=str(error))
 
 
+def list_local_claims(api: ClusterApi, node: str, mounted_before: Iterable[str]) -> set[str]:
+    """Return `namespace/name` of the claims of the Node's local volumes. Raises PermanentError if unknown."""
+    data = read_node_data(api, node, mounted_before)
+    if data.unknown:
+        raise PermanentError(data.unknown)
+    return {volume.claim for volume in data.volumes if volume.claim}
+
+
 def list_pods_with_data(api: ClusterApi, node: str) -> list[str]:
     """Return the Node's pods that use a local volume, or all pods with a claim if volumes cannot be read."""
     data = read_node_data(api, node)

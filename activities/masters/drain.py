@@ -1,14 +1,20 @@
 """Draining a working master without taking its workloads down."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from functools import partial
 
 from temporalio import activity
 
-from activities.machine.drain import check_last_replicas, drain, read_unready, record_ready_counts
-from activities.machine.local_data import check_local_volumes, read_workload
+from activities.machine.drain import (
+    await_copies,
+    check_last_replicas,
+    drain,
+    read_unready,
+    record_ready_counts,
+)
+from activities.machine.local_data import check_local_volumes, list_local_claims, read_workload
 from activities.machine.node_labels import carry_over
 from activities.support.waiting import WaitHeartbeat, pause
 from wdrip.clients.kubernetes.api import ClusterApi
@@ -27,13 +33,21 @@ _MAX_ROUNDS = 3
 """One round evicts all but the last Ready replicas, the next evicts those, and one allows for stale data."""
 
 
-def drain_working_master(api: ClusterApi, machine: MachineState, target: Target, policy: DrainPolicy) -> None:
+def drain_working_master(
+    api: ClusterApi,
+    machine: MachineState,
+    target: Target,
+    policy: DrainPolicy,
+    mounts: Mapping[str, Sequence[str]],
+) -> None:
     """Evict the master's pods, and wait until their workloads have as many Ready pods as before.
 
+    mounts: the result of `recall_mounts`.
     Raises PermanentError if the master cannot be drained safely.
     """
     node = machine.node_name
     check_local_volumes(api, machine, user_requested=target.ordered)
+    claims = set() if target.ordered else list_local_claims(api, node, mounts.get(node, ()))
     for replacement in target.heirs:
         carry_over(api, node, replacement)
     for _ in range(_MAX_ROUNDS):
@@ -45,6 +59,7 @@ def drain_working_master(api: ClusterApi, machine: MachineState, target: Target,
             continue
         if plan.blocker:
             break
+        _require_copies(api, node, claims)
         expected = record_ready_counts(api, node, plan.ready)
         is_safe = partial(check_last_replicas, api, {*plan.ready, *plan.delayed}, [node], plan.keep)
         result = drain(api, node, policy, None, plan.keep, is_safe)
@@ -56,8 +71,14 @@ def drain_working_master(api: ClusterApi, machine: MachineState, target: Target,
         _await_ready(api, workload, expected, policy)
         # `plan.keep` has the pods that had to stay until the others were Ready. They need another round.
         if not plan.keep:
+            _require_copies(api, node, claims)
             return
     raise PermanentError(plan.blocker or f"pod {min(plan.keep)} has no Ready replica on another Node")
+
+
+def _require_copies(api: ClusterApi, node: str, claims: set[str]) -> None:
+    if why := await_copies(api, node, claims):
+        raise PermanentError(why)
 
 
 def _await_ready(

@@ -1,15 +1,23 @@
 """Draining and deleting the machines of a pool."""
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 
 from activities.api.admission import why_pods_cannot_move
 from activities.api.session import cluster_api
-from activities.machine.drain import check_last_replicas, drain, read_pods, read_unready, write_evicted
+from activities.machine.drain import (
+    await_copies,
+    check_last_replicas,
+    drain,
+    read_pods,
+    read_unready,
+    write_evicted,
+)
 from activities.machine.local_data import (
     MachineHeldError,
     check_local_volumes,
+    list_local_claims,
     read_node_data,
     read_workload,
     recall_mounts,
@@ -37,13 +45,7 @@ from wdrip.clients.kubernetes.objects.nodes import node_state
 from wdrip.errors import InvalidInput, PermanentError, TakenOverError, TemporaryError, WdripError
 from wdrip.models.cluster.digests import reserves_resources
 from wdrip.models.observation.cluster import ClusterObservation, MachineState, NodePoolState
-from wdrip.models.observation.workload import (
-    INSTANCE_TYPE,
-    SCALE_DOWN_DISABLED,
-    NodeCapacity,
-    UnreadyWorkload,
-    Workload,
-)
+from wdrip.models.observation.workload import INSTANCE_TYPE, SCALE_DOWN_DISABLED, NodeCapacity, Workload
 from wdrip.models.reconcile.cause import Cause
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Attempt, Outcome
@@ -162,7 +164,8 @@ class _Removal:
                 starting = self.machine.node_name in self.batch.starting
                 kept = keep_for_workloads(self.task, self.machine.instance_id, why, starting=starting)
                 return self._abandon(kept)
-            return self._finish(self._drain(should_stop), volumes)
+            claims = self._list_replicated_claims()
+            return self._keep_last_copy(claims) or self._finish(self._drain(should_stop), volumes, claims)
         except MachineHeldError as error:
             attempt = self._attempt(Outcome.FAILED, str(error))
             return self._abandon(attempt.model_copy(update={"cause": Cause(held=True)}))
@@ -177,6 +180,18 @@ class _Removal:
         user_requested = self.task.act.target.ordered or self.pool.deleting
         mounts = recall_mounts(self.clients, self.task.cluster)
         return check_local_volumes(self.api, self.machine, user_requested=user_requested, mounts=mounts)
+
+    def _list_replicated_claims(self) -> set[str]:
+        """Return the claims whose local volumes may be deleted only while the other replicas are Ready."""
+        if not self.batch.needs_copies or not self.machine.private_ip:
+            return set()
+        node = self.machine.node_name
+        return list_local_claims(self.api, node, recall_mounts(self.clients, self.task.cluster).get(node, ()))
+
+    def _keep_last_copy(self, claims: set[str]) -> Attempt | None:
+        """Cancel the removal if one of the claims may have the only good copy of its data."""
+        why = await_copies(self.api, self.machine.node_name, claims)
+        return self._abandon(keep_for_workloads(self.task, self.machine.instance_id, why)) if why else None
 
     def _drain(self, should_stop: Callable[[], bool]) -> DrainRound:
         """Check that the pods can move, prepare the Node, and drain it. Return the drain's last round."""
@@ -232,9 +247,9 @@ class _Removal:
                 return True
         return False
 
-    def _finish(self, last_round: DrainRound, volumes: str) -> Attempt | None:
+    def _finish(self, last_round: DrainRound, volumes: str, claims: set[str]) -> Attempt | None:
         """Delete or keep the machine after its drain. Return None if a later step must continue."""
-        instance_id, kept_pods, evicted = self.machine.instance_id, self.batch.keep, self.batch.evicted
+        instance_id, kept_pods = self.machine.instance_id, self.batch.keep
         if last_round.outcome is DrainOutcome.GAVE_UP:
             budget = last_round.blocked[0].budget if last_round.blocked else ""
             return self._abandon(self._attempt(Outcome.FAILED, last_round.message, blocked_by=budget))
@@ -243,11 +258,10 @@ class _Removal:
             return self._abandon(keep_for_workloads(self.task, instance_id, why))
         if last_round.outcome is DrainOutcome.IN_PROGRESS or kept_pods or self._has_unready_workloads():
             return None
+        if kept := self._keep_last_copy(claims):
+            return kept
         if instance_id not in _recheck_removals(self.clients, self.task, self.api):
             return self._abandon(self._attempt(Outcome.DONE, "the machine no longer has to be removed"))
-        if evicted and (unready := self._read_unready(evicted.copies, excluded=evicted.nodes)):
-            why = f"it was not deleted, because it may have the only copy of some data: {unready.message}"
-            return self._abandon(keep_for_workloads(self.task, instance_id, why))
         return self._delete(last_round, volumes)
 
     def _has_unready_workloads(self) -> bool:
@@ -256,16 +270,8 @@ class _Removal:
         # With `after_deletion`, the pods may be unable to start until the machine is gone.
         if evicted is None or evicted.after_deletion:
             return False
-        return self._read_unready(evicted.ready) is not None
-
-    def _read_unready(
-        self, expected: Mapping[str, int], excluded: Collection[str] = ()
-    ) -> UnreadyWorkload | None:
-        """Return a workload that has fewer Ready pods than expected, not counting the `excluded` Nodes."""
-        if not expected:
-            return None
         ready_nodes = {node.name for node in map(node_state, self.api.list_node_summaries()) if node.is_ready}
-        return read_unready(self.api, expected, ready_nodes.difference(excluded))
+        return read_unready(self.api, evicted.ready, ready_nodes) is not None
 
     def _delete(self, last_round: DrainRound, volumes_before: str) -> Attempt:
         """Delete the drained machine and its Node. volumes_before: describes its volumes before the drain."""

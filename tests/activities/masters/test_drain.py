@@ -205,17 +205,25 @@ def test_replica_that_is_not_ready_keeps_its_volume_while_the_other_is_not_ready
     assert failure(drain()) == ""
 
 
-def test_every_try_fails_while_the_other_copy_of_an_evicted_replica_is_not_ready(api, drain):
-    other, evict = add_replicated_database(api), api.evict
+@pytest.mark.parametrize("node", ["", HEIR], ids=["pending", "without its data"])
+def test_evicted_replica_is_no_other_copy_of_its_own_volume(api, drain, node):
+    other = add_replicated_database(api)
+    evicted = api.pods[0]
 
     def evict_and_fail(namespace: str, pod: str) -> str:
+        ScriptedApi.evict(api, namespace, pod)
         other["status"] = PULLING
-        return evict(namespace, pod)
+        api.add(pod, node, None if node else PULLING)["spec"]["volumes"] = evicted["spec"]["volumes"]
+        return ""
 
     api.evict = evict_and_fail
-    for _ in range(2):
-        assert "has 0 of 1 Ready pods" in failure(drain())
-    other["status"] = {"phase": "Running"}
+    assert "claim default/data stays while the replica db-1 is not Ready" in failure(drain())
+
+
+def test_broken_replica_leaves_as_soon_as_the_other_is_ready(api, drain, monkeypatch):
+    other = add_replicated_database(api)
+    api.pods[0]["status"] = other["status"] = PULLING
+    monkeypatch.setattr("activities.machine.drain.pause", lambda _: other.update(status={"phase": "Running"}))
     assert failure(drain()) == ""
 
 

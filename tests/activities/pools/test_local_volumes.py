@@ -74,21 +74,33 @@ def test_second_replica_keeps_its_volume_until_the_first_is_ready_again(cluster,
         assert set(old) - cluster.nodes() == {first}
 
 
-def test_evicted_replica_keeps_its_volume_if_another_fails_during_the_drain(cluster, monkeypatch):
+@pytest.mark.parametrize("recovers", [False, True])
+def test_evicted_replica_keeps_its_volume_if_another_fails_meanwhile(cluster, monkeypatch, recovers):
     old = cluster.start(3, drain=REPLICATED)
     cluster.add_replicated_database()
-    evict = cluster.api.evict
+    evict, list_pods, failed = cluster.api.evict, cluster.api.list_namespace_pods, []
 
     def evict_and_fail(namespace, pod):
-        other = next(one for one in cluster.pods_of("db") if one["metadata"]["name"] != pod)
+        pods = cluster.pods_of("db")
+        evicted = next(one for one in pods if one["metadata"]["name"] == pod)
+        other = next(one for one in pods if one is not evicted)
         other["status"]["conditions"] = [{"type": "Ready", "status": "False"}]
+        pending = evicted | {"spec": evicted["spec"] | {"nodeName": ""}, "status": {"phase": "Pending"}}
+        failed.append((cluster.now, other, pending))
         return evict(namespace, pod)
 
+    def list_with_pending(namespace):
+        for since, other, _ in failed:
+            if recovers and cluster.now > since:
+                other["status"].pop("conditions", None)
+        return [*list_pods(namespace), *(pending for _, _, pending in failed)]
+
     monkeypatch.setattr(cluster.api, "evict", evict_and_fail)
+    monkeypatch.setattr(cluster.api, "list_namespace_pods", list_with_pending)
     cluster.apply(3, **EDIT, drain=REPLICATED)
     cluster.run(14)
-    assert cluster.evictions()
-    assert (set(old) - cluster.nodes(), cluster.cordoned()) == (set(), set())
+    assert (len(set(old) - cluster.nodes()), cluster.cordoned()) == (int(recovers), set())
+    assert ("stays while the replica" in cluster.details()) != recovers
 
 
 def test_ignored_preflight_takes_one_replica_at_a_time_if_the_pool_replicates(cluster):

@@ -278,8 +278,6 @@ class EvictedWorkloads(_Model):
     """The number of Ready pods by `PodState.workload`."""
     after_deletion: bool = False
     """True if the pods may be unable to run until the machines are deleted, e.g. without a surge machine."""
-    copies: dict[str, int] = Field(default_factory=dict, exclude_if=lambda copies: not copies)
-    """How many pods of each workload that loses a local volume must be Ready before a machine is deleted."""
 
 
 class UnreadyWorkload(_Model):

@@ -44,9 +44,9 @@ def plan_master_evictions(workload: Workload, node: str, target: Target) -> Evic
     spare_pods = _find_spare_pods(workload, node, replacements=target.heirs)
     others = tuple(pod for pod in workload.pods if pod.full_name not in spare_pods)
     plan = plan_evictions(workload.model_copy(update={"pods": others}), [node], loss_accepted=target.ordered)
-    # Do not wait for the pods that cannot be Ready again while the old master's Node exists.
+    # Do not wait for the workloads that cannot be Ready again while the old master's Node exists.
     awaited = {name: count for name, count in plan.ready.items() if name not in plan.delayed}
-    return replace(plan, ready={**plan.copies, **awaited})
+    return replace(plan, ready=awaited)
 
 
 def _find_spare_pods(workload: Workload, node: str, replacements: tuple[str, ...]) -> set[str]:

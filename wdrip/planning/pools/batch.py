@@ -45,6 +45,8 @@ class Batch:
     """None if there is no workload to wait for."""
     starting: frozenset[str] = frozenset()
     """The blocked Nodes that wait for a replica which is still starting."""
+    needs_copies: bool = False
+    """True if a replica's local volume may be deleted only while the other replicas are Ready."""
 
 
 def plan_batch(
@@ -88,6 +90,7 @@ def plan_batch(
         keep=chosen_plan.keep,
         evicted=evicted,
         starting=frozenset(name for name, why in blocked.items() if why.lacks_replicas in starting),
+        needs_copies=policy.delete_local_volumes or not loss_accepted,
     )
 
 
@@ -120,17 +123,14 @@ def _workloads_to_await(
 
     resumed: if the drain was interrupted, the workloads that it evicted before. They are included.
     """
-    ready, after_deletion, copies = dict(plan.ready), plan.after_deletion, dict(plan.copies)
+    ready, after_deletion = dict(plan.ready), plan.after_deletion
     if resumed:
-        copies = resumed.copies | copies
         ready = merge_ready_counts(ready, resumed.ready)
         # `after_deletion` postpones the wait until the machines are deleted. Carry that over, unless the plan
         # keeps some pods on these machines until the wait is over.
         after_deletion |= resumed.after_deletion and not plan.keep
-    evicted = EvictedWorkloads(
-        since=now, nodes=tuple(nodes), ready=ready, after_deletion=after_deletion, copies=copies
-    )
-    return evicted if ready or copies else None
+    evicted = EvictedWorkloads(since=now, nodes=tuple(nodes), ready=ready, after_deletion=after_deletion)
+    return evicted if ready else None
 
 
 def can_grow_back(workload: Workload, pool: NodePoolState) -> bool:

@@ -36,8 +36,6 @@ class EvictionPlan:
     """True if the evicted pods may not run again until the machines are deleted."""
     delayed: frozenset[str] = frozenset()
     """The workloads that cannot be Ready again while the drained Nodes exist."""
-    copies: Mapping[str, int] = field(default_factory=dict)
-    """See `EvictedWorkloads.copies`."""
 
 
 def plan_evictions(
@@ -77,14 +75,8 @@ def plan_evictions(
     ]
     ready_now = count_ready((pod for pod in workload.pods if pod.full_name not in unprotected), ready_nodes)
     required_ready = {pod.workload: ready_now[pod.workload] for pod in protected}
-    # A replica that is not Ready may have the only good copy too.
-    losing_data = [
-        pod
-        for pod in cost.evicted
-        if pod.full_name in with_volumes and pod.full_name not in unprotected
-        if pod.workload and pod.node in ready_nodes and must_move(pod)
-    ]
-    if needed := _find_needed_copy(losing_data, ready_now, replicas, ready_nodes):
+    losing_data = [pod for pod in protected if pod.full_name in with_volumes]
+    if needed := _find_needed_copy(losing_data, ready_now, replicas):
         why = f"pod {needed.full_name} keeps its local volume until all other replicas are Ready"
         return EvictionPlan(blocker=why, lacks_replicas=needed.workload)
     # Simulate again for the time in which the drained Nodes still exist, and `coming` does not yet.
@@ -93,13 +85,7 @@ def plan_evictions(
         entry.pod for entry in while_cordoned.stranded if entry.pod.full_name not in unprotected
     ]
     delayed = frozenset(pod.workload for pod in (*losing_data, *waits_for_room))
-    elsewhere = count_ready(workload.pods, ready_nodes - set(nodes))
-    plan = EvictionPlan(
-        ready=required_ready,
-        after_deletion=bool(coming or delayed),
-        delayed=delayed - {""},
-        copies={pod.workload: elsewhere[pod.workload] for pod in losing_data if elsewhere[pod.workload]},
-    )
+    plan = EvictionPlan(ready=required_ready, after_deletion=bool(coming or delayed), delayed=delayed - {""})
     last_replicas = {pod.workload: pod for pod in cost.last_replicas if pod.full_name not in unprotected}
     if not last_replicas:
         return plan
@@ -154,13 +140,12 @@ def _find_unprotected(
 
 
 def _find_needed_copy(
-    pods: Sequence[PodState], ready: Mapping[str, int], replicas: Mapping[str, int], ready_nodes: set[str]
+    pods: Sequence[PodState], ready: Mapping[str, int], replicas: Mapping[str, int]
 ) -> PodState | None:
     """Return a replica that must keep its local volume for now: the others may lack a copy of the data."""
     for pod in pods:
         loses_another_copy = any(other.workload == pod.workload and other.node != pod.node for other in pods)
-        others_ready = ready[pod.workload] - is_serving(pod, ready_nodes)
-        if loses_another_copy or others_ready < replicas[pod.workload] - 1:
+        if loses_another_copy or ready[pod.workload] < replicas[pod.workload]:
             return pod
     return None
 

@@ -31,7 +31,7 @@ from wdrip.planning.pools.drain import (
     drain_start_time,
     plan_drain,
 )
-from wdrip.planning.workloads.copies import why_last_copy
+from wdrip.planning.workloads.copies import find_replicated, why_last_copy
 from wdrip.planning.workloads.readiness import find_unready, merge_ready_counts, split_workload
 from wdrip.planning.workloads.removal import spares_last_replicas
 
@@ -286,10 +286,19 @@ def _why_last_copy(api: ClusterApi, node: str, claims: Collection[str]) -> str:
     namespaces = sorted({claim.partition("/")[0] for claim in claims})
     try:
         ready_nodes = {one.name for one in map(node_state, api.list_node_summaries()) if one.is_ready}
+        if node not in ready_nodes:
+            return ""
         pods = [pod_state(pod) for namespace in namespaces for pod in api.list_namespace_pods(namespace)]
+        for workload, own in sorted(find_replicated(claims, pods).items()):
+            namespace, kind, name = split_workload(workload)
+            # Other controllers replace a missing pod at once, and their replicas can share a claim.
+            desired = api.desired_replicas(namespace, kind, name) if kind == "StatefulSet" else None
+            replicas = [pod for pod in pods if pod.workload == workload]
+            if why := why_last_copy(own, replicas, desired or 0, ready_nodes):
+                return why
     except WdripError as error:
         return f"cannot check whether its local volumes have other copies: {error}"
-    return why_last_copy(claims, pods, ready_nodes) if node in ready_nodes else ""
+    return ""
 
 
 def read_unready(

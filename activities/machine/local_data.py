@@ -74,10 +74,10 @@ def read_node_data(api: ClusterApi, node: str, mounted_before: Iterable[str] = (
 
 
 def list_local_claims(api: ClusterApi, node: str, mounted_before: Iterable[str]) -> set[str]:
-    """Return `namespace/name` of the claims of the Node's local volumes. Raises PermanentError if unknown."""
+    """Return the claims (`namespace/name`) of the Node's local volumes, or raise MachineHeldError."""
     data = read_node_data(api, node, mounted_before)
     if data.unknown:
-        raise PermanentError(data.unknown)
+        raise MachineHeldError(f"its volumes cannot be read: {data.unknown}")
     return {volume.claim for volume in data.volumes if volume.claim}
 
 

@@ -1,6 +1,6 @@
 """Whether a replicated workload has its data elsewhere, so that one replica's local volume can be deleted."""
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Sequence
 from string import digits
 
 from wdrip.models.observation.workload import PodState
@@ -8,24 +8,34 @@ from wdrip.planning.workloads.removal import is_serving, must_move
 from wdrip.planning.workloads.scheduling import needs_eviction
 
 
-def why_last_copy(claims: Collection[str], pods: Iterable[PodState], ready_nodes: Collection[str]) -> str:
-    """Return why the claims' volumes may have the only good copy of some data; empty if they do not.
-
-    A pod that uses one of the claims (`namespace/name`) is no other copy, wherever it runs.
-    """
-    replicas = [
-        pod
-        for pod in pods
-        if pod.workload and needs_eviction(pod) and must_move(pod)
-        if not (pod.deleting and pod.owner == "ReplicaSet")
-    ]
+def find_replicated(claims: Collection[str], pods: Sequence[PodState]) -> dict[str, list[str]]:
+    """Return those of the claims (`namespace/name`) that belong to a workload, by `PodState.workload`."""
+    found: dict[str, list[str]] = {}
     for claim in sorted(claims):
-        workloads = {pod.workload for pod in replicas if _replicates(pod, claim)}
-        for pod in replicas:
-            is_other = pod.workload in workloads and claim not in _list_claims(pod)
-            if is_other and not is_serving(pod, ready_nodes):
-                return f"the local volume of claim {claim} stays while the replica {pod.name} is not Ready"
-    return ""
+        for workload in {pod.workload for pod in pods if _is_replica(pod) and _replicates(pod, claim)}:
+            found.setdefault(workload, []).append(claim)
+    return found
+
+
+def why_last_copy(
+    claims: Sequence[str], replicas: Sequence[PodState], desired: int, ready_nodes: Collection[str]
+) -> str:
+    """Return why the volumes of one workload's claims may have the only good copy; empty if they do not.
+
+    desired: the number of replicas, including those that have no pod at the moment; 0 if unknown.
+    """
+    # A pod that uses one of the claims is no other copy, wherever it runs.
+    others = [pod for pod in replicas if _is_replica(pod) and _list_claims(pod).isdisjoint(claims)]
+    stays = f"the local volume of claim {claims[0]} stays while"
+    if unready := [pod.name for pod in others if not is_serving(pod, ready_nodes)]:
+        return f"{stays} the replica {unready[0]} is not Ready"
+    ordinals = {claim.rpartition("-")[2] for claim in claims}
+    return f"{stays} another replica has no pod" if len(others) + len(ordinals) < desired else ""
+
+
+def _is_replica(pod: PodState) -> bool:
+    is_replaced = pod.deleting and pod.owner == "ReplicaSet"
+    return bool(pod.workload) and needs_eviction(pod) and must_move(pod) and not is_replaced
 
 
 def _replicates(pod: PodState, claim: str) -> bool:

@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 import pytest
 
 from wdrip.models.observation.workload import PodState
-from wdrip.planning.workloads.copies import why_last_copy
+from wdrip.planning.workloads.copies import find_replicated, why_last_copy
 
 
 def replica(name, *, is_ready):
@@ -28,4 +28,18 @@ def replica(name, *, is_ready):
 )
 def test_claim_without_a_pod_is_matched_to_its_stateful_set_by_name(unready, stays):
     pods = [replica("db-2", is_ready=True), replica(unready, is_ready=False)]
-    assert (unready in why_last_copy({"shop/data-db-1"}, pods, {"other"})) == stays
+    ((workload, claims),) = find_replicated({"shop/data-db-1"}, pods).items()
+    replicas = [pod for pod in pods if pod.workload == workload]
+    assert (unready in why_last_copy(claims, replicas, 0, {"other"})) == stays
+
+
+def test_evicted_replica_does_not_block_another_claim_on_its_node():
+    pods = [replica("db-0", is_ready=False), replica("db-1", is_ready=True)]
+    assert why_last_copy(["shop/data-db-0", "shop/data-db-3"], pods, 2, {"other"}) == ""
+
+
+@pytest.mark.parametrize(("desired", "stays"), [(2, False), (3, True)])
+def test_volume_stays_while_another_replica_has_no_pod(desired, stays):
+    pods = [replica("db-0", is_ready=False), replica("db-1", is_ready=True)]
+    claims = ["shop/data-db-0", "shop/log-db-0"]
+    assert ("has no pod" in why_last_copy(claims, pods, desired, {"other"})) == stays

@@ -194,14 +194,15 @@ class StallJudge:
         """Call it after each observation; with `is_blind` if that has failed. Raises RuleBroken."""
         judge = self.judge()
         now = judge.cluster.now()
-        if judge.cluster.serves() and not is_blind:
+        is_down = judge.cluster.lies.get(Source.API, (None, 0))[0] in (Lie.SILENT, Lie.LOSES)
+        if judge.cluster.serves() and not (is_blind or is_down):
             self._paused_masters = {one.id for one in judge.cluster.masters() if judge.cluster.is_paused(one)}
         self.events += self.alerts.announce_due(now)
         self._forbid_false_stalls()
         self._note_progress(during_step=during_step)
         for group, shortfall in self._short.items():
             # Only a restart of the paused master may end such an outage, which must still be announced.
-            waits_for_pause = not group and self._paused_masters and judge.cluster.is_silent(Source.API)
+            waits_for_pause = not group and self._paused_masters and is_down
             is_hidden = is_blind or waits_for_pause or self._is_hidden(group)
             # What a Temporal worker could not write to the bucket is lost with that worker.
             is_unsaved = judge._bucket_silent and judge._bucket_silent <= (shortfall.since or now)

@@ -9,7 +9,7 @@ from hypothesis import HealthCheck, Phase, given, seed, settings
 from hypothesis import strategies as st
 
 from tests.world.adversarial.changes import Applies, StopsChange
-from tests.world.adversarial.history import POOL, Event, Fails, Hangs, PausesNode, Workers
+from tests.world.adversarial.history import POOL, Event, Fails, Hangs, NodeDeleted, PausesNode, Workers
 from tests.world.adversarial.rotations import Rotates, RotationWorld, SwitchedOff, UpdateFails
 from tests.world.adversarial.rules import RuleBroken
 from tests.world.adversarial.settings import AFTER, LASTS, MACHINES, SEEDS, SOURCES, USERS, WHICH, WORKERS
@@ -154,6 +154,11 @@ def test_a_worker_that_missed_a_rotation_catches_up_although_its_update_fails_in
     first = [SwitchedOff(0, 0, 2500), Hangs(400, 0)]
     second = [Fails(400, Source.TAGS, Lie.SILENT, 1, 2500), UpdateFails(70, Interruption.BEFORE, 3, 4)]
     play(3, 2, None, [(Rotates(0), first), (Rotates(150), second), (Rotates(150), [])])
+
+
+def test_a_node_that_is_lost_while_a_refusing_api_server_waits_for_a_paused_master_is_no_silent_stall():
+    refusal = Fails(0, Source.API, Lie.LOSES, 1, 2500)
+    play(3, 1, 0, [(Rotates(0), [NodeDeleted(0, 0), refusal])])
 
 
 def test_the_rules_notice_a_planner_that_forgets_the_workers(monkeypatch) -> None:

@@ -206,7 +206,8 @@ class StallJudge:
             is_hidden = is_blind or waits_for_pause or self._is_hidden(group)
             # What a Temporal worker could not write to the bucket is lost with that worker.
             is_unsaved = judge._bucket_silent and judge._bucket_silent <= (shortfall.since or now)
-            if (is_hidden and shortfall.since is None) or (is_blind and is_unsaved) or waits_for_pause:
+            is_excused = (is_blind and is_unsaved) or waits_for_pause or self._looks_complete(group)
+            if (is_hidden and shortfall.since is None) or is_excused:
                 shortfall.is_missed = True
             elif shortfall.is_missed and not is_hidden:
                 shortfall.changed, shortfall.since, shortfall.is_missed = now, None, False
@@ -222,6 +223,19 @@ class StallJudge:
                 status = build_status(read_facts(), None, "test", now)
                 if (code := _exit_code([status])) != 1:
                     judge._fail(f"{stall}, and `wdrip status` exits with {code}: {status.reasons}")
+
+    def _looks_complete(self, group: str) -> bool:
+        """Whether a pool's only surplus machines have no Node, and are missing from both lists of ECS."""
+        judge = self.judge()
+        cluster, hosts = judge.cluster, judge._group(group)
+        visible = [
+            host
+            for host in hosts
+            if host.node_name in cluster.nodes
+            or not (cluster.loses(Source.TAGS, host.id) and cluster.loses(Source.IDS, host.id))
+        ]
+        is_complete = group in cluster.pools and len(visible) == cluster.pools[group].desired
+        return is_complete and len(visible) < len(hosts) and all(map(judge.is_sound, visible))
 
     def _is_hidden(self, group: str) -> bool:
         """Whether wdrip cannot read the pool, or cannot confirm that a machine is gone."""

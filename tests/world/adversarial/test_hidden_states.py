@@ -70,3 +70,8 @@ def test_a_stage_of_a_change_does_not_turn_a_pools_partial_repair_into_progress(
 def test_a_pool_is_not_settled_while_a_failed_machine_is_left():
     world = ChangeWorld(1, 0)
     world.play([EditsPool(0, 0, 0, False), Workers(0, 1), Fails(0, Source.IDS, Lie.SILENT, 1, 250)])
+
+
+def test_a_surplus_machine_that_ecs_omits_stalls_its_pool_only_from_when_it_is_listed_again():
+    omissions = [Fails(0, Source.TAGS, Lie.LOSES, 1, 250), Fails(0, Source.IDS, Lie.LOSES, 2, 2500)]
+    Stage(1, 2).play([Hangs(0, 2), *omissions])

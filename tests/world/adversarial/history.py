@@ -213,6 +213,7 @@ class Fails(Event):
 
     def happen(self, stage: "Stage") -> None:
         stage.cluster.lie(self.source, self.lie, self.every)
+        stage.has_lost_ids |= self.source is Source.IDS and self.lie is not Lie.SILENT
         stage.later(self.lasts, lambda: stage.cluster.tell_truth(self.source))
 
 
@@ -338,6 +339,7 @@ class Stage:
     def __post_init__(self) -> None:
         self._due: list[tuple[datetime, int, object]] = []
         self._order = count()
+        self.has_lost_ids = False
         cluster = self.cluster
         cluster.stop_clock(BEGIN)
         cluster.start_masters(self.masters)
@@ -437,6 +439,13 @@ class Stage:
             self.cluster.delete_node(name)
         decision = self.loop.decision
         self._release_if_advised()
+        if isinstance(decision, Wait) and (
+            lost := re.match(r"NodePool (\S+) does not exist.* create the NodePool", decision.message)
+        ):
+            # A machine may outlive its pool only if ECS has denied its existence when asked for its id.
+            if not self.has_lost_ids:
+                raise RuleBroken(f"a pool was deleted without its machines: {decision!r}")
+            self.cluster.apply_pool(lost[1], 0, deleting=True)
         if isinstance(decision, Wait) and "repair the machine yourself" in decision.message:
             for host in self.cluster.masters():
                 if re.search(rf"\b{host.id}\b", decision.message):

@@ -12,6 +12,7 @@ from tests.world.adversarial.history import (
     Loops,
     Masters,
     OtherWorker,
+    PoolDeleted,
     Released,
     Stage,
     Workers,
@@ -75,3 +76,18 @@ def test_a_pool_is_not_settled_while_a_failed_machine_is_left():
 def test_a_surplus_machine_that_ecs_omits_stalls_its_pool_only_from_when_it_is_listed_again():
     omissions = [Fails(0, Source.TAGS, Lie.LOSES, 1, 250), Fails(0, Source.IDS, Lie.LOSES, 2, 2500)]
     Stage(1, 2).play([Hangs(0, 2), *omissions])
+
+
+def delete_pool_while_ecs_omits_its_machine(seconds):
+    stage = Stage(1, 1)
+    omissions = [Fails(0, source, Lie.LOSES, 1, seconds) for source in (Source.TAGS, Source.IDS)]
+    stage.play([Hangs(0, 1), PoolDeleted(0), *omissions])
+    return [event for event in stage.loop.stalls.events if "does not exist" in event.message]
+
+
+def test_a_deleted_pool_waits_for_a_machine_that_ecs_omits_briefly():
+    assert not delete_pool_while_ecs_omits_its_machine(15)
+
+
+def test_a_machine_that_outlives_its_pool_is_reported_and_removed_as_advised():
+    assert delete_pool_while_ecs_omits_its_machine(250)

@@ -17,9 +17,11 @@ from wdrip.models.observation.cluster import ApiRead, MachineState, NodePoolStat
 from wdrip.models.observation.workload import NodeLoad
 from wdrip.models.reconcile.decision import Act, Decision, StepKind, Target, Wait
 from wdrip.models.reconcile.memory import Attempt
+from wdrip.planning.facts import symptoms
 from wdrip.planning.facts.advice import advise_replacement
 from wdrip.planning.facts.circuit_breakers import TRIP_THRESHOLD, is_tripped
 from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.facts.remediation import CONFIRM_AFTER
 from wdrip.planning.facts.system_events import find_due, find_near
 from wdrip.planning.facts.topology import describe_machines, instance_of
 from wdrip.planning.gates.crds import describe_crd_problem
@@ -210,9 +212,22 @@ def plan_deletion(context: PoolContext) -> Decision:
     if not machines.all:
         reason = f"pool {name} is deleted and has no machines left"
         release = context.act(StepKind.RELEASE_POOL, Target(node_pool=name), reason)
-        return write_backoff(context.plane, name, StepKind.RELEASE_POOL) or release
+        unconfirmed = _wait_for_unlisted(context.plane, name)
+        return unconfirmed or write_backoff(context.plane, name, StepKind.RELEASE_POOL) or release
     candidates = [*machines.failed, *_sort_for_removal(context), *machines.held]
     return _remove_first(context, candidates, MAX_REMOVALS, f"pool {name} is deleted")
+
+
+def _wait_for_unlisted(plane: ControlPlane, pool: str) -> Wait | None:
+    """Return a wait until a second observation confirms that the machines of the pool's Nodes are gone.
+
+    A machine that ECS has only omitted would outlive its pool, and still be billed.
+    """
+    for node in plane.orphaned_nodes:
+        until = (plane.since(symptoms.NODE_WITHOUT_MACHINE, node.name) or plane.at) + CONFIRM_AFTER
+        if node.node_pool == pool and plane.at < until:
+            return Wait(message=f"ECS does not list the machine of Node {node.name}", until=until)
+    return None
 
 
 def remove_failed(context: PoolContext) -> Act | Wait | None:

@@ -291,7 +291,7 @@ def _why_last_copy(api: ClusterApi, node: str, claims: Collection[str]) -> str:
         pods = [pod_state(pod) for namespace in namespaces for pod in api.list_namespace_pods(namespace)]
         for workload, own in sorted(find_replicated(claims, pods).items()):
             namespace, kind, name = split_workload(workload)
-            # Other controllers replace a missing pod at once, and their replicas can share a claim.
+            # Other controllers replace a missing pod at once.
             desired = api.desired_replicas(namespace, kind, name) if kind == "StatefulSet" else None
             replicas = [pod for pod in pods if pod.workload == workload]
             if why := why_last_copy(own, replicas, desired or 0, ready_nodes):

@@ -24,13 +24,17 @@ def why_last_copy(
 
     desired: the number of replicas, including those that have no pod at the moment; 0 if unknown.
     """
+    # Only a claim from a template belongs to one replica. Any other may be shared by all of them.
+    from_templates = [claim for claim in claims if any(_shares_template(pod, claim) for pod in replicas)]
+    claims = from_templates or claims
     # A pod that uses one of the claims is no other copy, wherever it runs.
     others = [pod for pod in replicas if _is_replica(pod) and _list_claims(pod).isdisjoint(claims)]
     stays = f"the local volume of claim {claims[0]} stays while"
     if unready := [pod.name for pod in others if not is_serving(pod, ready_nodes)]:
         return f"{stays} the replica {unready[0]} is not Ready"
     ordinals = {claim.rpartition("-")[2] for claim in claims}
-    return f"{stays} another replica has no pod" if len(others) + len(ordinals) < desired else ""
+    is_short = from_templates and len(others) + len(ordinals) < desired
+    return f"{stays} another replica has no pod" if is_short else ""
 
 
 def _is_replica(pod: PodState) -> bool:
@@ -39,14 +43,18 @@ def _is_replica(pod: PodState) -> bool:
 
 
 def _replicates(pod: PodState, claim: str) -> bool:
-    """True if the pod uses the claim, or another one from the same template of a StatefulSet.
+    return claim in _list_claims(pod) or _shares_template(pod, claim)
+
+
+def _shares_template(pod: PodState, claim: str) -> bool:
+    """True if the claim comes from a volume claim template of the pod's StatefulSet.
 
     A StatefulSet does not recreate an evicted pod while an earlier one is not Ready, so the claim may have
     no pod.
     """
-    if pod.owner == "StatefulSet" and claim.rstrip(digits).endswith(f"-{pod.name.rstrip(digits)}"):
-        return claim.rstrip(digits) in {own.rstrip(digits) for own in _list_claims(pod)}
-    return claim in _list_claims(pod)
+    prefix = claim.rstrip(digits)
+    is_named_alike = pod.owner == "StatefulSet" and prefix.endswith(f"-{pod.name.rstrip(digits)}")
+    return is_named_alike and prefix in {own.rstrip(digits) for own in _list_claims(pod)}
 
 
 def _list_claims(pod: PodState) -> set[str]:

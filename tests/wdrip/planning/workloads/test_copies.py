@@ -43,3 +43,14 @@ def test_volume_stays_while_another_replica_has_no_pod(desired, stays):
     pods = [replica("db-0", is_ready=False), replica("db-1", is_ready=True)]
     claims = ["shop/data-db-0", "shop/log-db-0"]
     assert ("has no pod" in why_last_copy(claims, pods, desired, {"other"})) == stays
+
+
+@pytest.mark.parametrize(
+    ("own", "is_ready", "stays"),
+    [([], True, False), (["shop/data-db-0"], True, False), (["shop/data-db-0"], False, True)],
+)
+def test_claim_that_all_replicas_share_neither_blocks_a_removal_nor_hides_a_replica(own, is_ready, stays):
+    pods = [replica(f"db-{number}", is_ready=is_ready or number != 1) for number in range(3)]
+    pods = [pod.model_copy(update={"claims": (*pod.claims, "shared")}) for pod in pods]
+    why = why_last_copy([*own, "shop/shared"], pods, 3, {"other"})
+    assert why.endswith("db-1 is not Ready") if stays else not why

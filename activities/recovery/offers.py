@@ -105,7 +105,8 @@ class RecoveryOffers(ActivityGroup):
         except (InvalidInput, PermanentError) as error:
             raise PermanentError(
                 f"no backup was taken since the last recovery, whose state cannot be restored again: "
-                f"{error}. `--backup DATE` restores a backup from before that recovery"
+                f"{error}. `--backup DATE` restores a backup from before that recovery, which can bring back "
+                "what the recovery undid"
             ) from error
         return as_repeated(plan, is_backed_up=not task.request.source)
 

@@ -27,6 +27,14 @@ def find_arguments(text: str, command: str, values: Mapping[str, object] | None 
     return [_PLACEHOLDER.sub(lambda found: str((values or {})[found[0]]), word) for word in words]
 
 
+def find_option(text: str, flag: str, value: str = "") -> list[str]:
+    """Return the advised flag with its value. `value` is for advice that has a placeholder, or no value."""
+    advice = re.search(rf"{re.escape(flag)}(?![\w:-])(?: (\d[\w:.+-]*))?", text)
+    assert advice, f"no `{flag}` in: {text}"
+    assert bool(advice[1]) != bool(value), f"either the message or the test must have the value: {text}"
+    return [flag, advice[1] or value]
+
+
 def follow(capsys: Output, command: str, *confirmation: str, **values: object) -> str:
     """Run that `wdrip` command as the last output advises it, and require success. Return that output."""
     output = "".join(capsys.readouterr())

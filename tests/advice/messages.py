@@ -1,5 +1,5 @@
 """Finds the texts in the product's source that advise a command which changes something, or a flag that
-makes such a command go further.
+makes such a command go further, or that chooses the state which a recovery restores.
 
 Commands that only install software on the user's own computer, or set a shell's variable, are left out.
 """
@@ -55,6 +55,13 @@ _FLAG = re.compile(
 )
 """Flags that override a guard, or destroy or spend more. Others only select, or complete a command line."""
 
+_RECOVERY_FILE = re.compile(r"recover|backup/timeline")
+_STATE_FLAG = re.compile(
+    r"(?<![\w-])--(at|backup)(?= (\{\}|[A-Z]{2,}))"
+    r"|((?<=\badd )|(?<=\buse )|(?<=\bwith )(?<!conflicts with ))--(at|backup)(?![\w-])"
+)
+"""In a recovery, these flags decide which changes are lost. Advice gives them a value, or asks for them."""
+
 _DESCRIPTIONS = ("help", "description")
 """Keyword arguments that document an option or a field, and advise nothing."""
 
@@ -91,7 +98,14 @@ def find(path: str, source: str) -> Iterator[Advice]:
                 yield Advice(path, line, match[0].lstrip("`"), words)
         # Anything shorter declares an option, or is a piece of a command.
         if len(text.split()) > 2:
-            yield from (Advice(path, line, flag[0], flag[0]) for flag in _FLAG.finditer(prose))
+            yield from (Advice(path, line, flag, flag) for flag in _list_flags(path, prose))
+
+
+def _list_flags(path: str, prose: str) -> list[str]:
+    """Return the advised flags. One that both patterns match counts once."""
+    patterns = (_FLAG, _STATE_FLAG) if _RECOVERY_FILE.search(path) else (_FLAG,)
+    by_position = {flag.start(): flag[0] for pattern in patterns for flag in pattern.finditer(prose)}
+    return list(by_position.values())
 
 
 def _list_quoted(source: str) -> Iterator[tuple[int, str]]:

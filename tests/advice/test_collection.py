@@ -72,6 +72,23 @@ def test_advice_is_found_in_messages_and_not_in_docstrings(source, commands):
     assert [advice.command for advice in find("a.py", source)] == commands
 
 
+@pytest.mark.parametrize(
+    ("message", "commands"),
+    [
+        ("it failed (`--at {time}` tries again)", ["--at"]),
+        ("`--at TIME` replays them anyway", ["--at"]),
+        ("`--backup DATE` restores an older one", ["--backup"]),
+        ("the next good one is {date}: --backup {date}", ["--backup"]),
+        ("choose another with --backup, or add --at", ["--backup", "--at"]),
+        ("run `wdrip recover c --backup {date}`", ["wdrip recover"]),
+        ("--at conflicts with --backup; leave --at out", []),
+        ("`--at` accepts no range, so add --attempts", []),
+    ],
+)
+def test_advice_to_choose_the_state_of_a_recovery_is_found_and_a_mention_is_not(message, commands):
+    assert [advice.command for advice in find("recovery/a.py", f'x = f"{message}"')] == commands
+
+
 def test_advice_is_found_in_a_scripts_messages_and_not_in_its_commands_or_comments():
     script = (
         '# Like `kubeadm reset --force`.\nkubectl delete pod a || fail "run \\`systemctl restart etcd\\`"'

@@ -22,8 +22,17 @@ def make_offer(recovery: Recovery, source: str = "", **more: Any) -> RecoveryPla
 
 def make_advised_offer(recovery: Recovery, message: str) -> RecoveryPlan:
     """Return the offer for the request that the message's `wdrip recover` command sends."""
+    return _offer_for_arguments(recovery, find_arguments(message, "wdrip recover"))
+
+
+def make_offer_with(recovery: Recovery, *options: str) -> RecoveryPlan:
+    """Return the offer for the request that `wdrip recover` sends with these options."""
+    return _offer_for_arguments(recovery, ["recover", recovery.record.name, *options])
+
+
+def _offer_for_arguments(recovery: Recovery, arguments: list[str]) -> RecoveryPlan:
     with patch("starters.shared.recovery.run_recovery", AsyncMock(return_value=0)) as send:
-        assert main([*find_arguments(message, "wdrip recover"), "--yes"]) == 0
+        assert main([*arguments, "--yes"]) == 0
     name, request, *_ = send.await_args.args
     assert name == recovery.record.name
     return _offer(recovery, request)

@@ -20,8 +20,9 @@ from starters.view.offers import describe_plan
 from tests.activities.backup.harness import store_members
 from tests.activities.indexed import add_to_index
 from tests.activities.recovery.edits import after, record_edits
-from tests.activities.recovery.offers import make_offer
+from tests.activities.recovery.offers import make_offer, make_offer_with
 from tests.activities.recovery.recoveries import ATTEMPT, NEWEST, OLD, OLDER, secrets_of
+from tests.advice.follow import find_option
 from tests.deltas import HISTORY, put, write_delta
 from tests.wdrip.security.generations import bundle_when
 from wdrip import names
@@ -159,6 +160,56 @@ def test_after_a_failed_replay_the_snapshot_is_offered_unless_a_time_was_chosen(
     assert (plan.backup.date, plan.point) == (OLDER, None)
     assert "--at 2021-10-02T10:14:30Z" in plan.refused[0]
     restore(recovery, plan)
+
+
+def list_backed_up(recovery):
+    """Return the cluster's snapshots and deltas."""
+    snapshots = {entry.path for name in ("c1", OLD) for entry in recovery.store(name).index().entries}
+    return {key: data for key, data in recovery.objects.items() if key in snapshots or key.endswith(".delta")}
+
+
+def test_a_failed_replay_is_tried_again_as_advised_with_every_change(recovery, keys, uploads):
+    before, recovery.cloud.machines.failing = list_backed_up(recovery), {"replay-changes"}
+    with pytest.raises(ApplicationError, match="it broke"):
+        restore(recovery, make_offer(recovery))
+    recovery.cloud.machines.failing = set()
+    uploads.clear()
+
+    restore(recovery, make_offer_with(recovery, *find_option(make_offer(recovery).refused[0], "--at")))
+
+    assert replayed_values(*uploads) == [b"edit 3"]
+    assert list_backed_up(recovery) == before
+
+
+def test_the_snapshot_of_a_time_that_cannot_be_replayed_is_restored_as_advised(recovery, keys):
+    recovery.back_up(NEWEST, history=HISTORY, revision=103, uploaded_at=after(600))
+    before, recovery.cloud.machines.failing = list_backed_up(recovery), {"replay-changes"}
+    with pytest.raises(PermanentError, match="restores the snapshot alone") as failure:
+        restore(recovery, make_offer(recovery, at=after(25)))
+
+    plan = make_offer_with(recovery, *find_option(str(failure.value), "--backup"))
+    restore(recovery, plan)
+
+    assert (plan.backup.date, plan.point) == (OLDER, None)
+    assert "after revision 100" in plan.loss
+    assert list_backed_up(recovery) == before
+
+
+def test_the_changes_before_an_upgrade_are_replayed_as_advised(recovery, uploads):
+    record_edits(recovery, recovery.old)
+    upgraded = {"kubernetes_version": "v1.99.0", "uploaded_at": after(600)}
+    recovery.back_up(NEWEST, of=recovery.old, history=HISTORY, revision=103, **upgraded)
+    before, default = list_backed_up(recovery), make_offer(recovery, OLD)
+    assert default.point is None
+    assert "span an upgrade" in default.refused[0]
+
+    option = find_option(default.refused[0], "--at", after(25).isoformat())
+    plan = make_offer_with(recovery, "-f", OLD, *option)
+    restore(recovery, plan)
+
+    assert replayed_values(*uploads, secrets_of(OLD).backup_key) == [b"edit 2"]
+    assert "after revision 102" in plan.loss
+    assert list_backed_up(recovery) == before
 
 
 @pytest.mark.parametrize(

@@ -5,12 +5,14 @@ import pytest
 from activities.recovery.last_recovery import forget_recovery, remember_recovery
 from activities.runtime.stage_activity import StageCall
 from tests.activities.recovery.edits import after, record_edits
-from tests.activities.recovery.offers import make_offer
+from tests.activities.recovery.offers import make_offer, make_offer_with
 from tests.activities.recovery.recoveries import NEWEST, OLD, OLDER
+from tests.advice.follow import find_option
 from tests.deltas import HISTORY
 from wdrip import names
 from wdrip.errors import PermanentError
 from wdrip.models.backup.index import Quality
+from wdrip.models.base.text import truncate
 from wdrip.models.config.quorum_loss import QuorumLossPolicy
 from wdrip.models.reconcile.decision import QuorumLost, Wait
 from wdrip.models.recovery.plan import Stage
@@ -68,6 +70,20 @@ def test_the_damage_is_not_offered_if_the_restored_state_is_lost(recovery):
     recovery.back_up(OLDER, Quality.BAD)
     with pytest.raises(PermanentError, match="cannot be restored again"):
         make_offer(recovery)
+
+
+def test_the_advice_to_restore_a_backup_from_before_the_recovery_says_that_the_damage_can_return(recovery):
+    recover(recovery, at=after(15))
+    recovery.back_up(OLDER, Quality.BAD)
+    with pytest.raises(PermanentError) as failure:
+        make_offer(recovery)
+    # As much as the activity's failure keeps.
+    message = truncate(str(failure.value))
+
+    plan = make_offer_with(recovery, *find_option(message, "--backup", NEWEST))
+
+    assert (plan.backup.date, plan.backup.revision) == (NEWEST, 103)
+    assert "can bring back what the recovery undid" in message
 
 
 def test_another_clusters_backup_is_offered_again_but_needs_a_users_approval(recovery):

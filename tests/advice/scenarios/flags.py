@@ -1,8 +1,11 @@
-"""The advice to add a flag that makes a command go further."""
+"""The advice to add a flag that makes a command go further, or that chooses the state of a recovery."""
 
 _FROM_RUNNING = "tests/starters/test_recover_from_running.py::test_"
 _RESTORE = "tests/starters/test_restore.py::test_"
 _CREATES = "tests/starters/test_create_advice.py::test_"
+_DELTAS = "tests/activities/recovery/test_deltas.py::test_"
+_BACKUPS = "tests/activities/recovery/test_backup_advice.py::test_"
+_EARLIER = _BACKUPS + "a_backup_of_an_earlier_cluster_is_offered_as_advised"
 
 SCENARIOS: dict[tuple[str, str], tuple[int, list[str]]] = {
     ("activities/create/addons.py", "--keep-on-failure"): (
@@ -10,13 +13,24 @@ SCENARIOS: dict[tuple[str, str], tuple[int, list[str]]] = {
         [_CREATES + "what_a_failed_create_left_is_deleted"],
     ),
     ("activities/recovery/deltas.py", "--at"): (
-        1,
+        3,
         [
-            "tests/activities/recovery/test_deltas.py::test_" + name
-            for name in (
-                "doubted_deltas_are_replayed_only_on_request_until_a_drill_matches",
-                "no_delta_is_offered_while_etcd_is_split",
-            )
+            _DELTAS + "doubted_deltas_are_replayed_only_on_request_until_a_drill_matches",
+            _DELTAS + "no_delta_is_offered_while_etcd_is_split",
+            _DELTAS + "the_changes_before_an_upgrade_are_replayed_as_advised",
+            _DELTAS + "a_failed_replay_is_tried_again_as_advised_with_every_change",
+        ],
+    ),
+    ("activities/recovery/deltas.py", "--backup"): (
+        1,
+        [_DELTAS + "the_snapshot_of_a_time_that_cannot_be_replayed_is_restored_as_advised"],
+    ),
+    ("activities/recovery/offers.py", "--backup"): (
+        3,
+        [
+            "tests/activities/recovery/test_last_recovery.py"
+            "::test_the_advice_to_restore_a_backup_from_before_the_recovery_says_that_the_damage_can_return",
+            _BACKUPS + "another_backup_is_used_as_advised_if_a_file_of_the_newest_is_lost",
         ],
     ),
     ("starters/client/worker_versions.py", "--force"): (
@@ -26,6 +40,7 @@ SCENARIOS: dict[tuple[str, str], tuple[int, list[str]]] = {
             "::test_rotated_backups_of_a_deleted_cluster_allow_a_rollback_only_by_force"
         ],
     ),
+    ("starters/recover.py", "--backup"): (1, [_EARLIER]),
     ("starters/view/offers.py", "--allow-shared-resources"): (
         1,
         [_FROM_RUNNING + "answer_at_the_terminal_is_not_enough"],
@@ -44,6 +59,10 @@ SCENARIOS: dict[tuple[str, str], tuple[int, list[str]]] = {
             _FROM_RUNNING + "yes_is_not_enough_when_both_clusters_would_share_cloud_resources",
             _RESTORE + "another_running_cluster_keeps_its_load_balancers_unless_the_user_insists",
         ],
+    ),
+    ("wdrip/planning/backup/timeline.py", "--backup"): (
+        1,
+        [_BACKUPS + "the_snapshot_nearest_to_a_time_without_deltas_is_offered_as_advised"],
     ),
     ("wdrip/planning/change/preflight/nodes.py", "--ignore-preflight"): (
         1,
@@ -71,6 +90,10 @@ SCENARIOS: dict[tuple[str, str], tuple[int, list[str]]] = {
     ("wdrip/planning/objects/plan.py", "--to-namespace"): (
         1,
         [_RESTORE + "a_terminating_namespace_is_restored_into_another_as_advised"],
+    ),
+    ("wdrip/planning/recovery/plan.py", "--backup"): (
+        2,
+        [_EARLIER, _BACKUPS + "the_next_good_backup_before_a_bad_one_is_offered_as_advised"],
     ),
     ("wdrip/planning/worker_versions/features.py", "--force"): (
         1,

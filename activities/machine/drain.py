@@ -294,7 +294,7 @@ def _why_last_copy(api: ClusterApi, node: str, claims: Collection[str]) -> str:
             # Other controllers replace a missing pod at once.
             desired = api.desired_replicas(namespace, kind, name) if kind == "StatefulSet" else None
             replicas = [pod for pod in pods if pod.workload == workload]
-            if why := why_last_copy(own, replicas, desired or 0, ready_nodes):
+            if why := why_last_copy(node, own, replicas, desired or 0, ready_nodes):
                 return why
     except WdripError as error:
         return f"cannot check whether its local volumes have other copies: {error}"

@@ -18,23 +18,32 @@ def find_replicated(claims: Collection[str], pods: Sequence[PodState]) -> dict[s
 
 
 def why_last_copy(
-    claims: Sequence[str], replicas: Sequence[PodState], desired: int, ready_nodes: Collection[str]
+    node: str, claims: Sequence[str], replicas: Sequence[PodState], desired: int, ready_nodes: Collection[str]
 ) -> str:
-    """Return why the volumes of one workload's claims may have the only good copy; empty if they do not.
+    """Return why the Node's volumes of one workload's claims may have the only good copy; empty if not.
 
     desired: the number of replicas, including those that have no pod at the moment; 0 if unknown.
     """
     # Only a claim from a template belongs to one replica. Any other may be shared by all of them.
-    from_templates = [claim for claim in claims if any(_shares_template(pod, claim) for pod in replicas)]
+    from_templates = [claim for claim in claims if _belongs_to_one_replica(claim, replicas)]
     claims = from_templates or claims
-    # A pod that uses one of the claims is no other copy, wherever it runs.
-    others = [pod for pod in replicas if _is_replica(pod) and _list_claims(pod).isdisjoint(claims)]
+
+    def has_other_copy(pod: PodState) -> bool:
+        # A shared hostPath volume is another directory on each Node.
+        return _list_claims(pod).isdisjoint(claims) or (not from_templates and pod.node not in ("", node))
+
+    others = [pod for pod in replicas if _is_replica(pod) and has_other_copy(pod)]
     stays = f"the local volume of claim {claims[0]} stays while"
     if unready := [pod.name for pod in others if not is_serving(pod, ready_nodes)]:
         return f"{stays} the replica {unready[0]} is not Ready"
     ordinals = {claim.rpartition("-")[2] for claim in claims}
     is_short = from_templates and len(others) + len(ordinals) < desired
     return f"{stays} another replica has no pod" if is_short else ""
+
+
+def _belongs_to_one_replica(claim: str, replicas: Sequence[PodState]) -> bool:
+    is_shared = sum(claim in _list_claims(pod) for pod in replicas) > 1
+    return not is_shared and any(_shares_template(pod, claim) for pod in replicas)
 
 
 def _is_replica(pod: PodState) -> bool:

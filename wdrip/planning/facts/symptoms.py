@@ -48,6 +48,8 @@ MEMBER_WITHOUT_MACHINE = "member-without-machine"
 NODE_WITHOUT_MACHINE = "node-without-machine"
 GONE = "gone"
 """A machine that had a Node no longer exists, and wdrip did not delete it. Spot instances do not count."""
+UNLISTED = "unlisted"
+"""ECS no longer lists a machine of a deleted pool, and wdrip did not delete it."""
 UNTAGGED = "untagged"
 CRD_MISSING = "definition-missing"
 API_UNLISTED = "api-unlisted"
@@ -426,12 +428,16 @@ def _gone_symptoms(
     machines: Mapping[str, KnownMachine],
     joined: Sequence[str],
 ) -> Iterator[str]:
-    """Yield GONE for each joined machine that vanished, except spot machines and those wdrip removed."""
+    """Yield the symptoms of the machines that have vanished, although wdrip did not remove them."""
     existing = {machine.instance_id for machine in observation.machines}
-    for instance in joined:
-        is_missing = instance in machines and instance not in existing
-        if is_missing and not machines[instance].spot and not was_removed_by_wdrip(memory, instance):
+    deleted_pools = {pool.name for pool in observation.node_pools or () if pool.deleting}
+    for instance, known in machines.items():
+        if instance in existing or was_removed_by_wdrip(memory, instance):
+            continue
+        if instance in joined and not known.spot:
             yield symptom(GONE, instance)
+        if known.node_pool in deleted_pools:
+            yield symptom(UNLISTED, instance)
 
 
 def _find_symptoms(observation: ClusterObservation, joined: frozenset[str]) -> Iterator[str]:

@@ -219,14 +219,17 @@ def plan_deletion(context: PoolContext) -> Decision:
 
 
 def _wait_for_unlisted(plane: ControlPlane, pool: str) -> Wait | None:
-    """Return a wait until a second observation confirms that the machines of the pool's Nodes are gone.
+    """Return a wait until a second observation confirms that the pool's machines are gone.
 
     A machine that ECS has only omitted would outlive its pool, and still be billed.
     """
-    for node in plane.orphaned_nodes:
-        until = (plane.since(symptoms.NODE_WITHOUT_MACHINE, node.name) or plane.at) + CONFIRM_AFTER
-        if node.node_pool == pool and plane.at < until:
-            return Wait(message=f"ECS does not list the machine of Node {node.name}", until=until)
+    nodes = (node.name for node in plane.orphaned_nodes if node.node_pool == pool)
+    machines = (id_ for id_, known in plane.memory.machines.items() if known.node_pool == pool)
+    missing = {f"the machine of Node {name}": (symptoms.NODE_WITHOUT_MACHINE, name) for name in nodes}
+    missing |= {id_: (symptoms.UNLISTED, id_) for id_ in machines}
+    for what, symptom in missing.items():
+        if (since := plane.since(*symptom)) and plane.at < since + CONFIRM_AFTER:
+            return Wait(message=f"ECS does not list {what}", until=since + CONFIRM_AFTER)
     return None
 
 

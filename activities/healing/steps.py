@@ -98,7 +98,8 @@ class MachineSteps:
         outcome = Outcome.DONE if result.outcome is DrainOutcome.EMPTY else Outcome.FAILED
         blocked_by = result.blocked[0].budget if result.blocked else ""
         # Omit the advice for pools that `result.message` has: healing continues even if pods are left.
-        detail = result.refusal.describe("pods were left on the Node: ") if result.refusal else result.message
+        left = result.remaining or result.message
+        detail = result.refusal.describe("pods were left on the Node: ") if result.refusal else left
         return StepResult(attempts=(make_attempt(task, outcome, detail, blocked_by=blocked_by),))
 
     @attempt_activity("uncordon")

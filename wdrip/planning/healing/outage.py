@@ -96,8 +96,8 @@ def plan_split(plane: ControlPlane) -> Wait | None:
         return None
     message = (
         f"{masters} belong to two etcd clusters that both accept writes (split brain); "
-        "wdrip changes nothing until you release the machines of the side whose data you can discard "
-        "(see `etcdctl member list`)"
+        "wdrip changes nothing until you release the machines of the side whose data you can discard, "
+        "with their local volumes; the shorter `etcdctl member list` names one side"
     )
     return Wait(message=message, until=plane.at + timedelta(minutes=1), reason_code=Reason.ETCD_SPLIT)
 

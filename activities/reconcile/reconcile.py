@@ -190,7 +190,11 @@ def _remember_actions_needed(context: PassContext, plan: Plan, waits: Sequence[A
 
 
 def _find_stalls(context: PassContext, plan: Plan) -> Stalls:
-    plane = context.plane
+    plane, pause = context.plane, context.record.pause
+    step = context.task.step if isinstance(context.task, StepWatchTask) else None
+    if step is not None and pause is not None and plane.at < pause.until:
+        # A pause that begins during the step is not in the task, but the workflow writes it to the record.
+        return Stalls()
     try:
         gaps = find_gaps(plane, context.observed, plan)
     except Exception as error:  # noqa: BLE001
@@ -198,7 +202,7 @@ def _find_stalls(context: PassContext, plan: Plan) -> Stalls:
         _log.exception("cannot measure the progress of %s", context.record.name)
         message = f"wdrip cannot measure its progress: {type(error).__name__}: {error}"
         gaps = [Gap(CLUSTER, Wait(message=message, reason_code=Reason.FAULT), is_measured=False)]
-    return track_progress(plane, gaps, context.task.step if isinstance(context.task, StepWatchTask) else None)
+    return track_progress(plane, gaps, step)
 
 
 def _decide(context: PassContext, released: str = "", *, ignore_specs: bool = False) -> Plan:

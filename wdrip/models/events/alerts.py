@@ -142,12 +142,13 @@ class Alerts(BaseModel):
             elif alert.announced:
                 events.append(alert.to_event(now, resolved=True, message="", detail="", until=None))
         added = [Alert(problem=problem, since=now) for problem in unmatched.values()]
-        # Only MAX_ALERTS are kept: first the cluster's problems, then held machines, then maintenance.
+        # Only MAX_ALERTS are kept: first the cluster's problems, then stalls, held machines, maintenance.
         ordered = sorted(
             [*remaining, *added],
             key=lambda alert: (
                 bool(alert.problem.subject),
                 alert.problem.kind is EventKind.MAINTENANCE_PLANNED,
+                bool(alert.problem.subject) and alert.problem.reason != Reason.STALLED,
             ),
         )
         self.open = ordered[:MAX_ALERTS]

@@ -29,6 +29,7 @@ from wdrip.planning.facts.impaired_nodes import (
     list_impaired,
 )
 from wdrip.planning.facts.system_events import find_near
+from wdrip.planning.facts.topology import is_orphaned
 from wdrip.planning.gates.machine_guards import guard_step, wait_for_reads
 from wdrip.planning.gates.pause import is_node_pause
 from wdrip.planning.healing.workers import heal_pool
@@ -47,6 +48,8 @@ from wdrip.planning.rotation.machines import count_updates_left
 
 MASTER_SET = "masterset"
 NODE_POOL = "nodepool/"
+OTHER_POOLS = "nodepool/*"
+"""The stalled pools that are too many for a report of their own."""
 CLUSTER = "cluster"
 """The subjects of gaps, which are stored and sent to webhooks. A pool's name follows NODE_POOL."""
 
@@ -144,7 +147,7 @@ def _measure_planned_work(plane: ControlPlane, observed: Observed, plan: Plan) -
     else:
         rest = first_of((plan.upkeep, plan.stage))
     if isinstance(rest, Settled) or is_node_pause(rest):
-        rest = _wait_for_skipped_retry(plane) or rest
+        rest = _wait_for_skipped_retry(plane) or _wait_for_finalizer(plane) or rest
     return gaps if isinstance(rest, Settled) else [*gaps, _measure_rest(plane, rest)]
 
 
@@ -158,10 +161,24 @@ def _wait_for_skipped_retry(plane: ControlPlane) -> Wait | None:
     return None
 
 
+def _wait_for_finalizer(plane: ControlPlane) -> Wait | None:
+    """Return a wait if a finalizer holds a Node whose machine is gone. Its pods may not be replaced."""
+    if not (held := _list_held_orphans(plane)):
+        return None
+    blocker = finalizer_blocker([held[0].name], held[0].finalizers)
+    return Wait(message=blocker.message, reason_code=blocker.reason)
+
+
+def _list_held_orphans(plane: ControlPlane) -> list[NodeState]:
+    machines = {machine.instance_id: machine.private_ip for machine in plane.observation.machines}
+    held = (node for node in plane.observation.nodes or () if node.deleted is not None and node.finalizers)
+    return [node for node in held if is_orphaned(node.name, machines)]
+
+
 def _list_unmeasured(plane: ControlPlane, plan: Plan, of_masters: Sequence[Gap]) -> list[Gap]:
     """Return the gaps of the pools and the cluster, for a pass that could not plan for them."""
     # Whatever was short at the last observation is not known to have recovered.
-    subjects = plane.memory.shortfalls.keys() - {MASTER_SET, IMPAIRED_NODES}
+    subjects = plane.memory.shortfalls.keys() - {MASTER_SET, IMPAIRED_NODES, OTHER_POOLS}
     reads = wait_for_reads(plane, ApiRead.NODES, ApiRead.NODE_POOLS)
     # The masters' gap cannot stand for this failure: it has another cause, and its own progress.
     only_pools_hidden = plane.nodes_readable and isinstance(reads, Wait)
@@ -395,7 +412,7 @@ class _Pool:
 def _measure_rest(plane: ControlPlane, decision: Decision) -> Gap:
     """Measure the work that belongs to no group of machines: orphaned Nodes, credentials and a change."""
     change = plane.record.change if plane.record else None
-    leftover = len(plane.orphaned_nodes) + count_updates_left(plane)
+    leftover = len(plane.orphaned_nodes) + len(_list_held_orphans(plane)) + count_updates_left(plane)
     if change is None or change.stage is None:
         return Gap(CLUSTER, decision, leftover=leftover)
     steps_left = len(change.stages) - change.index + count_turns_left(plane)

@@ -17,12 +17,12 @@ from wdrip.models.reconcile.shortfall import Shortfall
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.gates.pause import is_node_pause
-from wdrip.planning.reconcile.gaps import CLUSTER, MASTER_SET, NODE_POOL, Gap
+from wdrip.planning.reconcile.gaps import CLUSTER, MASTER_SET, NODE_POOL, OTHER_POOLS, Gap
 
 STALLED_AFTER = timedelta(minutes=30)
 
-MAX_STALLS = 5
-"""How many stalls are reported at a time, the oldest first."""
+MAX_STALLED_POOLS = 5
+"""How many stalled pools are reported one by one, the oldest first. The others share one report."""
 
 _VAGUE_REASONS = (
     Reason.WAITING,
@@ -33,6 +33,16 @@ _VAGUE_REASONS = (
     Reason.MASTER_UNHEALTHY,
 )
 """These waits say what happens next. The last failure, if there is one, says better why nothing helps."""
+
+_AFTER_FAILURE = (
+    Reason.STEP_FAILED,
+    Reason.LAUNCH_FAILED,
+    Reason.QUOTA_EXCEEDED,
+    Reason.DRAIN_BLOCKED,
+    Reason.ROLLOUT_STOPPED,
+    Reason.DISK_ZONE_MISSING,
+)
+"""These waits result from a failed step. Other specific waits have nothing to do with an earlier failure."""
 
 _LAUNCHES = (StepKind.GROW_POOLS, StepKind.LAUNCH_MASTER)
 
@@ -68,12 +78,22 @@ def track_progress(plane: ControlPlane, gaps: Sequence[Gap], step: Act | None = 
         # A lost quorum is announced at once, with the offer of a recovery.
         if plane.at - shortfall.since >= STALLED_AFTER and not isinstance(gap.decision, QuorumLost):
             stalled.append(gap)
+    return _report(plane, stalled, shortfalls)
+
+
+def _report(plane: ControlPlane, stalled: Sequence[Gap], shortfalls: dict[str, Shortfall]) -> Stalls:
+    """Return an action for each stall, and the shortfalls with the stalls' remedies."""
+    stalled = sorted(stalled, key=lambda gap: (shortfalls[gap.subject].since, gap.subject))
+    others = [gap.subject for gap in stalled if gap.subject.startswith(NODE_POOL)][MAX_STALLED_POOLS:]
     actions = []
-    for gap in sorted(stalled, key=lambda gap: (shortfalls[gap.subject].since, gap.subject))[:MAX_STALLS]:
-        shortfall = shortfalls[gap.subject]
+    for gap in (gap for gap in stalled if gap.subject not in others[1:]):
+        subject, shortfall = gap.subject, shortfalls[gap.subject]
         message, remedy = _explain(plane, gap, shortfall.since)
-        shortfalls[gap.subject] = shortfall.model_copy(update={"remedy": remedy})
-        actions.append(ActionNeeded(reason=Reason.STALLED, message=message, subject=gap.subject))
+        if subject in others:
+            pools = abbreviate_list([other.removeprefix(NODE_POOL) for other in others])
+            subject, message = OTHER_POOLS, f"more pools make no progress ({pools}); {message}"
+        shortfalls[subject] = shortfall.model_copy(update={"remedy": remedy})
+        actions.append(ActionNeeded(reason=Reason.STALLED, message=message, subject=subject))
     return Stalls(shortfalls, tuple(actions))
 
 
@@ -122,15 +142,23 @@ def _explain(plane: ControlPlane, gap: Gap, since: datetime) -> tuple[str, str]:
     """Return the message and the remedy of a stall."""
     if gap.remedy:
         return _describe_cause(gap, None), gap.remedy
-    failure = _find_last_failure(plane.memory, gap.subject, since)
+    failure = _find_last_failure(plane.memory, gap, since)
     name = plane.record.name if plane.record else "NAME"
     return f"{gap.subject} has stalled: {_describe_cause(gap, failure)}", _advise(name, gap, failure)
 
 
-def _find_last_failure(memory: Memory, subject: str, since: datetime) -> Attempt | None:
+def _find_last_failure(memory: Memory, gap: Gap, since: datetime) -> Attempt | None:
+    """Return the last failure that can explain the stall."""
+    subject, decision = gap.subject, gap.decision
+    if isinstance(decision, Wait) and decision.reason_code not in (*_VAGUE_REASONS, *_AFTER_FAILURE):
+        return None
+
     def concerns_subject(attempt: Attempt) -> bool:
         if subject.startswith(NODE_POOL):
             return attempt.group == pool_group(subject.removeprefix(NODE_POOL))
+        if subject == CLUSTER and MASTER_SET in memory.shortfalls:
+            # Any other failure may belong to the masters' own stall.
+            return isinstance(decision, Act) and decision.step is attempt.step
         return not attempt.group.startswith(pool_group(""))
 
     failures = (attempt for attempt in reversed(memory.attempts) if attempt.outcome is Outcome.FAILED)
@@ -161,7 +189,9 @@ def _advise(cluster: str, gap: Gap, failure: Attempt | None) -> str:
         where = "the cluster's configuration" if gap.subject in (MASTER_SET, CLUSTER) else f"NodePool {pool}"
         return f"resolve the cloud's error; if it lacks stock, allow other instance types or zones in {where}"
     is_draining = isinstance(decision, Act) and decision.step is StepKind.SHRINK_POOL and failure is None
-    if is_draining or (failure is not None and failure.blocked_by):
+    if failure is not None and failure.blocked_by:
+        return f"relax the PodDisruptionBudget {failure.blocked_by}, or add the replicas that it needs"
+    if is_draining and gap.subject.startswith(NODE_POOL):
         return (
             f"`kubectl describe nodepool {pool}` names what blocks the drain; relax that "
             "PodDisruptionBudget, or add the replicas that it needs"

@@ -213,7 +213,8 @@ class Fails(Event):
 
     def happen(self, stage: "Stage") -> None:
         stage.cluster.lie(self.source, self.lie, self.every)
-        stage.has_lost_ids |= self.source is Source.IDS and self.lie is not Lie.SILENT
+        if self.source is Source.IDS and self.lie is not Lie.SILENT:
+            stage.ids_lost_for += self.lasts
         stage.later(self.lasts, lambda: stage.cluster.tell_truth(self.source))
 
 
@@ -256,7 +257,7 @@ class Paused(Event):
     def happen(self, stage: "Stage") -> None:
         now = stage.cluster.now()
         stage.loop.judge.paused_until = until = now + timedelta(seconds=self.lasts)
-        stage.loop.pause = Pause(since=now, until=until)
+        stage.loop.begin_pause(Pause(since=now, until=until))
         # The history lasts until then.
         stage.later(self.lasts, lambda: None)
 
@@ -339,7 +340,7 @@ class Stage:
     def __post_init__(self) -> None:
         self._due: list[tuple[datetime, int, object]] = []
         self._order = count()
-        self.has_lost_ids = False
+        self.ids_lost_for = 0
         cluster = self.cluster
         cluster.stop_clock(BEGIN)
         cluster.start_masters(self.masters)
@@ -442,8 +443,8 @@ class Stage:
         if isinstance(decision, Wait) and (
             lost := re.match(r"NodePool (\S+) does not exist.* create the NodePool", decision.message)
         ):
-            # A machine may outlive its pool only if ECS has denied its existence when asked for its id.
-            if not self.has_lost_ids:
+            # A machine may outlive its pool only if ECS has denied its existence for 20 seconds.
+            if self.ids_lost_for < 20:
                 raise RuleBroken(f"a pool was deleted without its machines: {decision!r}")
             self.cluster.apply_pool(lost[1], 0, deleting=True)
         if isinstance(decision, Wait) and "repair the machine yourself" in decision.message:

@@ -17,7 +17,7 @@ from activities.store.secrets import read_encrypted_bundle
 from activities.support.clients import Clients
 from starters.client.health import Facts
 from tests.world.adversarial.rules import Judge
-from tests.world.adversarial.sources import HostileBucket, HostileCluster, Word
+from tests.world.adversarial.sources import HostileBucket, HostileCluster, Source, Word
 from tests.world.adversarial.stalls import StallJudge
 from tests.world.effects import Effects, attempts_of
 from wdrip import names
@@ -173,6 +173,14 @@ class Loop:
     def has_change(self) -> bool:
         """Whether the cluster's record has a change, whose stages decide which machines are outdated."""
         return self._record.change is not None
+
+    def begin_pause(self, pause: Pause) -> None:
+        """Pause the cluster, and write that to the record at once if possible, as the workflow does."""
+        self.pause = pause
+        if Source.BUCKET not in self._cluster.lies:
+            self._record = self._record.model_copy(update={"pause": pause})
+            self._save_record()
+            self.stalls.saved_pause = pause
 
     def replace_worker(self, skew: timedelta) -> None:
         """Another worker takes over: without copies of documents, and with a clock of its own."""

@@ -14,11 +14,13 @@ from starters.client.health import Facts, build_status
 from starters.status import _exit_code
 from tests.world.adversarial.rules import Judge
 from tests.world.adversarial.sources import Lie, Source
+from tests.world.adversarial.stall_texts import find_mistake
 from tests.world.machines import Host
 from wdrip.models.api.conditions import Reason
 from wdrip.models.base.event_kind import EventKind
 from wdrip.models.events.alerts import Alerts, rate_severity
 from wdrip.models.events.event import Event
+from wdrip.models.reconcile.pause import Pause
 from wdrip.models.reconcile.step_kind import StepKind
 
 STALLED_AFTER = timedelta(minutes=30)
@@ -40,6 +42,8 @@ class _Shortfall:
     """True if an outage has hidden it from the start. That is announced, and wdrip's time begins after it."""
     closest_before: int = 0
     """The distance that it improved on, if it began as progress."""
+    machines: object = None
+    """The state and the template of the group's machines; None once that has changed."""
 
 
 @dataclass
@@ -70,6 +74,8 @@ class StallJudge:
     """Whether the pods for which an autoscaled pool must grow are neither created nor marked as pending."""
     list_refused: Callable[[], Collection[str]] = tuple
     """Returns the pools whose spec wdrip refuses."""
+    saved_pause: Pause | None = None
+    """The last pause that the workflow could write to the record."""
     alerts: Alerts = field(default_factory=Alerts)
     """As the workflow keeps them."""
     events: list[Event] = field(default_factory=list)
@@ -87,6 +93,8 @@ class StallJudge:
     _paused_masters: set[str] = field(default_factory=set)
     """The masters whose Nodes were paused when wdrip could last read them, or have been paused since."""
     _outdated: set[str] = field(default_factory=set)
+    _orphans: tuple[set[str], datetime] | None = None
+    """The Nodes without machines, and since when they have been the only work that is left."""
     _judged_events: int = 0
 
     def look(self) -> None:
@@ -115,8 +123,15 @@ class StallJudge:
             if known is not None and {host.id for host in judge._group(group)} & (self._outdated - earlier):
                 # A change suspends a pool's own rollout, so the earlier distances left these machines out.
                 known.closest = max(known.closest, distance)
+            hosts = [(host.id, judge.is_sound(host)) for host in judge._group(group)]
+            machines = hosts, self._outdated, judge.pool_template(group)
+            if known is not None and known.machines != machines:
+                known.machines = None
+            elif known is not None and _is_resized(known.goal, goal):
+                # An edit is no progress. Once machines have changed too, only wdrip knows what it has seen.
+                known.goal, known.closest = goal, distance
             has_moved = known is None or goal != known.goal or distance < known.closest
-            self._short[group] = _Shortfall(goal, distance, now) if has_moved else before[group]
+            self._short[group] = _Shortfall(goal, distance, now, machines=machines) if has_moved else known
             if has_moved and known is not None and goal == known.goal:
                 self._short[group].closest_before = known.closest
             if self._short[group].since is None:
@@ -216,13 +231,36 @@ class StallJudge:
             if shortfall.since is None or now - shortfall.since <= STALLED_AFTER + DETECTION:
                 continue
             stall = f"a silent stall: {group or 'masters'} since {shortfall.changed:%H:%M:%S}"
-            if not self._was_announced(group):
-                judge._fail(f"{stall}, and no notification names a cause and a remedy")
-            # Without the bucket, `wdrip status` fails.
-            if Source.BUCKET not in judge.cluster.lies:
-                status = build_status(read_facts(), None, "test", now)
-                if (code := _exit_code([status])) != 1:
-                    judge._fail(f"{stall}, and `wdrip status` exits with {code}: {status.reasons}")
+            self._require_report(stall, self._was_announced(group), read_facts)
+        self._check_orphans(read_facts, is_blind=is_blind)
+
+    def _require_report(self, stall: str, was_announced: bool, read_facts: Callable[[], Facts]) -> None:
+        judge = self.judge()
+        if not was_announced:
+            judge._fail(f"{stall}, and no notification names a cause and a remedy")
+        # Without the bucket, `wdrip status` fails.
+        if Source.BUCKET not in judge.cluster.lies:
+            status = build_status(read_facts(), None, "test", judge.cluster.now())
+            if (code := _exit_code([status])) != 1:
+                judge._fail(f"{stall}, and `wdrip status` exits with {code}: {status.reasons}")
+
+    def _check_orphans(self, read_facts: Callable[[], Facts], *, is_blind: bool) -> None:
+        """Require a report if Nodes without machines are all that is left, and none of them goes."""
+        judge = self.judge()
+        cluster, now = judge.cluster, judge.cluster.now()
+        orphans = cluster.nodes.keys() - {host.node_name for host in cluster.hosts.values()}
+        is_paused = judge.paused_until is not None and now < judge.paused_until
+        is_hidden = is_blind or cluster.lies or self.hides_pools() or not cluster.serves()
+        if not orphans or self._short or is_paused or is_hidden:
+            self._orphans = None
+        elif self._orphans is None or self._orphans[0] != orphans:
+            self._orphans = orphans, now
+        elif now - self._orphans[1] > STALLED_AFTER + 2 * DETECTION:
+            told = (alert.problem for alert in self.alerts.open if alert.announced)
+            was_announced = any(problem.reason == Reason.STALLED for problem in told)
+            self._require_report(
+                f"a silent stall: the Nodes {sorted(orphans)} stay", was_announced, read_facts
+            )
 
     def _looks_complete(self, group: str) -> bool:
         """Whether a pool's only surplus machines have no Node, and are missing from both lists of ECS."""
@@ -253,7 +291,13 @@ class StallJudge:
     def _forbid_false_stalls(self) -> None:
         judge, events = self.judge(), self.events[self._judged_events :]
         self._judged_events = len(self.events)
-        stalled = {event.subject for event in events if event.reason == Reason.STALLED and not event.resolved}
+        begun = [event for event in events if event.reason == Reason.STALLED and not event.resolved]
+        for event in begun:
+            if (pause := self.saved_pause) and pause.since + DETECTION < event.at < pause.until - DETECTION:
+                judge._fail(f"a false stall: {event.subject} during a pause")
+            if mistake := find_mistake(event):
+                judge._fail(f"the stall of {event.subject} {mistake}: {event.message}; {event.detail}")
+        stalled = {event.subject for event in begun}
         for group, at in self._progress.items():
             if _subject(group) in stalled and judge.cluster.now() - at < STALLED_AFTER - DETECTION:
                 judge._fail(f"a false stall: {_subject(group)} was complete or came closer at {at:%H:%M:%S}")
@@ -292,7 +336,7 @@ class StallJudge:
     def _was_announced(self, group: str) -> bool:
         """Whether an open notification is about the group, an outage, or what hides the group from wdrip."""
         told = [alert.problem for alert in self.alerts.open if alert.announced]
-        subjects = {_subject(group)}
+        subjects = {_subject(group), *([_subject("*")] if group else [])}
         # An unhealthy master takes the place of the warning, and then only the stall names the list.
         names_list = (one.reason == Reason.READ_FAILED or "cannot list" in one.message for one in told)
         if self.hides_pools() and any(names_list):
@@ -308,6 +352,11 @@ class StallJudge:
 
 def _subject(group: str) -> str:
     return f"nodepool/{group}" if group else "masterset"
+
+
+def _is_resized(before: tuple, after: tuple) -> bool:
+    """Whether the declared size differs between two aims of `StallJudge._measure`, and nothing else."""
+    return len(before) == len(after) > 2 and before[0][0] != after[0][0] and before[1:] == after[1:]
 
 
 def _measure_beside_paused_master(judge: Judge, size: int) -> tuple[int, int]:

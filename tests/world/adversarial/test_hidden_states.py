@@ -11,6 +11,7 @@ from tests.world.adversarial.history import (
     Hangs,
     Loops,
     Masters,
+    NodeDeleted,
     OtherWorker,
     PoolDeleted,
     Released,
@@ -78,15 +79,16 @@ def test_a_surplus_machine_that_ecs_omits_stalls_its_pool_only_from_when_it_is_l
     Stage(1, 2).play([Hangs(0, 2), *omissions])
 
 
-def delete_pool_while_ecs_omits_its_machine(seconds):
+def delete_pool_while_ecs_omits_its_machine(seconds, *before):
     stage = Stage(1, 1)
     omissions = [Fails(0, source, Lie.LOSES, 1, seconds) for source in (Source.TAGS, Source.IDS)]
-    stage.play([Hangs(0, 1), PoolDeleted(0), *omissions])
+    stage.play([Hangs(0, 1), *before, PoolDeleted(0), *omissions])
     return [event for event in stage.loop.stalls.events if "does not exist" in event.message]
 
 
-def test_a_deleted_pool_waits_for_a_machine_that_ecs_omits_briefly():
-    assert not delete_pool_while_ecs_omits_its_machine(15)
+@pytest.mark.parametrize("before", [[], [NodeDeleted(0, 1)]], ids=["with a Node", "without a Node"])
+def test_a_deleted_pool_waits_for_a_machine_that_ecs_omits_briefly(before):
+    assert not delete_pool_while_ecs_omits_its_machine(15, *before)
 
 
 def test_a_machine_that_outlives_its_pool_is_reported_and_removed_as_advised():

@@ -140,7 +140,9 @@ class BillingStage(WorkloadStage):
             for host in self.cluster.workers(POOL):
                 host.spot = True
         self.judge = BillingJudge(self.cluster)
-        return BillingLoop(self.judge, self._record(), self.pass_time)
+        loop = BillingLoop(self.judge, self._record(), self.pass_time)
+        loop.stalls.list_refused = self.list_refused
+        return loop
 
     def play(self, events: Iterable[Event]) -> None:
         """Let the events happen, undo the conversions, and require that the cluster ends as it was asked."""

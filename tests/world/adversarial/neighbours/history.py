@@ -18,13 +18,17 @@ from tests.world.adversarial.neighbours.refusals import FINALIZER, Failure, Refu
 from tests.world.adversarial.neighbours.rules import SLOW_WORK_BOUND, SharedJudge
 from tests.world.adversarial.neighbours.running import count_running, count_stranded, find_down
 from tests.world.machines import Host
-from wdrip.models.reconcile.decision import Wait
+from wdrip.models.reconcile.decision import StepKind, Wait
 
 AUTOSCALED = "b"
 """The pool whose machines hold one pod of the Deployment `jobs` each. `POOL` has a fixed size."""
 
 ENDURANCE = SLOW_WORK_BOUND + timedelta(minutes=30)
 """How long the neighbours stay after the last event."""
+
+RECOVERY_TIME = timedelta(hours=2)
+"""How soon after the last fault the pods run again, while users change nothing. Healing tries its remedies
+in turn, and replaces only so many machines in an hour."""
 
 
 @dataclass(frozen=True)
@@ -228,9 +232,29 @@ class SharedStage(Stage):
         as it was asked. Raises RuleBroken."""
         self.happen(events)
         self.run(ENDURANCE)
-        self.send_neighbours_away()
+        self.require_pods(RECOVERY_TIME)
         self._require_convergence()
         self.loop.judge.check()
+
+    def require_pods(self, time: timedelta) -> None:
+        """End the faults, and require that the pods run again in that time without a user's help."""
+        self.send_neighbours_away()
+        self.run(time, until=lambda: not self.down(self._list_left_to_users()))
+        if down := self.down(self._list_left_to_users()):
+            self.loop.judge._fail(f"{down}, {time} after the faults have ended: {self.loop.decision!r}")
+
+    def _list_left_to_users(self) -> list[Host]:
+        """Return the broken machines that only users may replace, since too many are broken now."""
+        cluster = self.cluster
+        groups = cluster.masters(), *map(cluster.workers, cluster.pools)
+        broken = ([host for host in hosts if not self.loop.judge.is_sound(host)] for hosts in groups)
+        together = (host for hosts in broken if len(hosts) > 1 for host in hosts)
+        # A circuit breaker does not stop a restart of the services.
+        return [host for host in together if not self._needs_only_restart(host)]
+
+    def _needs_only_restart(self, host: Host) -> bool:
+        is_reachable = host.status == "Running" and not host.hung and host.node_name in self.cluster.nodes
+        return is_reachable and host.fault is StepKind.RESTART_SERVICES and not self.cluster.is_paused(host)
 
     def run(self, time: timedelta, until: Callable[[], object] = lambda: False) -> None:
         """Reconcile for that long, or until the condition holds. Raises RuleBroken."""

@@ -39,6 +39,7 @@ from tests.world.adversarial.neighbours.refusals import (
     Refuser,
     Write,
 )
+from tests.world.adversarial.reports import notifications
 from tests.world.adversarial.rules import RuleBroken
 from wdrip.clients.errors import ForbiddenError, classify, extract_refusal
 from wdrip.errors import PermanentError
@@ -98,6 +99,7 @@ def test_undeletable_node_is_reported_and_delays_nothing_else(start, neighbour, 
 
     assert (len(stage.sound()), len(stage.sound(POOL))) == (3, 8)
     assert culprit in stage.shown()
+    assert any(culprit in text for text in notifications(stage))
     if isinstance(neighbour, Finalizers):
         assert len(steps(stage, StepKind.DELETE_NODE)) <= 2
 

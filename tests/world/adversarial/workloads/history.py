@@ -8,7 +8,7 @@ from itertools import pairwise
 
 from tests.world.adversarial.history import POOL, Event, Machine
 from tests.world.adversarial.neighbours.cluster import CPUS, TYPE
-from tests.world.adversarial.neighbours.history import ListFails, SharedStage
+from tests.world.adversarial.neighbours.history import RECOVERY_TIME, ListFails, SharedStage
 from tests.world.adversarial.neighbours.loop import SharedLoop
 from tests.world.adversarial.neighbours.objects import Json, merge
 from tests.world.adversarial.neighbours.pods import Storage, Workload
@@ -26,10 +26,6 @@ ENDURANCE = timedelta(minutes=45)
 
 DEADLINE = timedelta(hours=4)
 """How much longer possible work may take: replacements are limited per hour, and a failed drain pauses."""
-
-RECOVERY_TIME = timedelta(hours=2)
-"""How soon after the last fault the pods run again, while users change nothing. Healing tries its remedies
-in turn, and replaces only so many machines in an hour."""
 
 MAX_HELD = 3
 """So many broken machines of a pool get a replacement beside them."""
@@ -111,17 +107,11 @@ class WorkloadStage(SharedStage):
         self.judge.check()
 
     def require_pods(self, time: timedelta) -> None:
-        """End the faults of the cloud and the API server, and require that the pods run again in that time.
-
-        What users have done stays, such as a refused edit. Raises RuleBroken.
-        """
+        """See `SharedStage`. Stock returns, and what users have done stays, such as a refused edit."""
         self.judge.log.append(f"{self.cluster.now():%H:%M:%S} the faults end")
         self.cluster.sold_out.clear()
         self.cluster.spot_sold_out = False
-        self.send_neighbours_away()
-        self.run(time, until=lambda: not self.down(self._list_left_to_users()))
-        if down := self.down(self._list_left_to_users()):
-            self.judge._fail(f"{down}, {time} after the faults have ended: {self.loop.decision!r}")
+        super().require_pods(time)
 
     def unfinished(self) -> str:
         """See `Stage`."""
@@ -198,12 +188,10 @@ class WorkloadStage(SharedStage):
         return together or len(self.judge.deleted_nodes) + bool(failures) > 1
 
     def _list_left_to_users(self) -> list[Host]:
-        """Return the broken machines that only users may replace, since too many are broken now."""
+        """See `SharedStage`. Machines that have failed one after the other are replaced."""
         if not self._trips_breaker() and len(self.judge.broke) <= MAX_HELD:
             return []
-        groups = self.cluster.masters(), self.cluster.workers(POOL)
-        broken = ([host for host in hosts if not self.judge.is_sound(host)] for hosts in groups)
-        return [host for hosts in broken if len(hosts) > 1 for host in hosts]
+        return super()._list_left_to_users()
 
     def _find_undone(self) -> str:
         """Return possible work that is not done; empty if there is none."""

@@ -11,7 +11,7 @@ import pytest
 from tests.world.adversarial import history as happens
 from tests.world.adversarial.history import POOL, Event
 from tests.world.adversarial.loop import Mishap
-from tests.world.adversarial.neighbours.history import ListFails
+from tests.world.adversarial.neighbours.history import RECOVERY_TIME, ListFails
 from tests.world.adversarial.neighbours.pods import Storage, Workload
 from tests.world.adversarial.reports import MINUTE
 from tests.world.adversarial.rules import RuleBroken
@@ -40,6 +40,7 @@ class History:
             for _ in range(12):
                 stage.run(15 * MINUTE)
                 if len(stage.sound(self.pool)) == 3:
+                    stage.require_pods(RECOVERY_TIME)
                     return
                 stage._follow_advice()
             stage.judge._fail(f"the group has not come back: {stage.loop.decision!r}")

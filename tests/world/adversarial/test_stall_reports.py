@@ -1,0 +1,118 @@
+"""What the report of a stall says, when it is sent, and that the simulation notices a wrong one."""
+
+from datetime import timedelta
+
+import pytest
+
+from tests.world.adversarial.history import BEGIN, POOL, Breaks, Masters, Paused, Released, Stage, Workers
+from tests.world.adversarial.loop import Mishap
+from tests.world.adversarial.neighbours.history import ListFails, Refuses, SharedStage
+from tests.world.adversarial.neighbours.pods import Workload
+from tests.world.adversarial.neighbours.refusals import Write
+from tests.world.adversarial.reports import MINUTE, exit_code, notifications, run
+from tests.world.adversarial.rules import RuleBroken
+from tests.world.adversarial.test_stalls import sell_out
+from tests.world.adversarial.workloads.history import WorkloadStage
+from tests.world.machines import ZONES
+from wdrip.models.reconcile.decision import StepKind, Wait
+
+pytestmark = pytest.mark.long
+
+
+def test_a_failure_that_has_passed_is_not_the_remedy_of_another_cause():
+    with WorkloadStage(1, 1) as stage:
+        stage.cluster.sold_out.update(ZONES)
+        stage.happen([Workers(0, 2)])
+        stage.run(3 * MINUTE)
+        stage.cluster.sold_out.clear()
+        ListFails(0, "nodepools").happen(stage)
+        stage.run(33 * MINUTE)
+        (text,) = [text for text in notifications(stage) if "nodepool/a" in text]
+    assert "cannot list" in text
+    assert "instance types" not in text
+
+
+def test_a_budget_that_did_not_stop_the_removal_of_a_master_is_no_cause_and_no_remedy():
+    with WorkloadStage(3, 0, workloads=(Workload("web", "", 3, max_unavailable=0),)) as stage:
+        stage.happen([Masters(0, 1)])
+        stage.run(10 * MINUTE, until=lambda: "PodDisruptionBudget" in "".join(stage.judge.log))
+        assert "1 pod is left" in stage.judge.log[-1]
+        assert "the machine stays" not in stage.judge.log[-1]
+        ListFails(0, "nodes").happen(stage)
+        stage.run(35 * MINUTE)
+        (text,) = notifications(stage)
+    assert "PodDisruptionBudget" not in text
+
+
+def test_a_failure_of_the_masters_does_not_hide_why_other_work_has_stalled(monkeypatch):
+    monkeypatch.setattr("wdrip.planning.reconcile.decide.plan_certificates", lambda *_: Wait(message="later"))
+    stage = Stage(1, 0)
+    stage.cluster.in_stock = False
+    stage.happen([Masters(0, 3)])
+    run(stage, 33)
+    assert any("cluster has stalled: later" in text for text in notifications(stage))
+
+
+def test_a_pause_that_begins_during_a_step_is_no_stall():
+    stage, seen = sell_out(Stage(1, 0)), []
+    run(stage, 20)
+    until_pause = (BEGIN + 29 * MINUTE - stage.cluster.now()).total_seconds()
+    stage.later(until_pause, lambda: Paused(0, 7200).happen(stage))
+    stage.later(until_pause + 180, lambda: seen.append((exit_code(stage), notifications(stage))))
+    stage.loop.mishaps.append(Mishap.HANGS)
+    run(stage, 20)
+    assert seen == [(3, [])]
+
+
+def test_pools_beyond_the_fifth_share_one_notification():
+    stage = Stage(1, 0)
+    stage.cluster.in_stock = False
+    for name in "abcdefg":
+        stage.cluster.apply_pool(name, 1)
+    run(stage, 45)
+    *_, last = texts = notifications(stage)
+    assert len(texts) == 6
+    assert "more pools make no progress (f, g); nodepool/f has stalled" in last
+
+
+@pytest.fixture
+def no_stalls(monkeypatch):
+    monkeypatch.setattr("wdrip.planning.reconcile.stalls.STALLED_AFTER", timedelta(days=9))
+
+
+def test_the_judge_objects_to_silence_although_the_size_is_edited(no_stalls):
+    stage = sell_out(Stage(1, 0))
+    run(stage, 25)
+    stage.cluster.apply_pool(POOL, 4)
+    with pytest.raises(RuleBroken, match="a silent stall"):
+        run(stage, 15)
+
+
+def test_the_judge_objects_to_silence_about_a_node_without_a_machine(no_stalls):
+    with SharedStage(1, 1) as stage:
+        stage.happen([Refuses(0, Write.DELETE_NODE), Released(0, 1)])
+        with pytest.raises(RuleBroken, match="a silent stall: the Nodes"):
+            stage.run(60 * MINUTE)
+
+
+@pytest.mark.parametrize(
+    ("function", "text", "rule"),
+    [
+        ("_advise", "", "no remedy"),
+        ("_describe_cause", "", "no cause"),
+        ("_describe_cause", "a list fails", "the remedy of another cause"),
+        ("_advise", "edit it in NodePool b", "another pool"),
+    ],
+)
+def test_the_judge_objects_to_a_useless_notification(monkeypatch, function, text, rule):
+    monkeypatch.setattr(f"wdrip.planning.reconcile.stalls.{function}", lambda *_: text)
+    with pytest.raises(RuleBroken, match=rule):
+        run(sell_out(Stage(1, 0)), 35)
+
+
+def test_pods_on_machines_that_a_restart_repairs_are_not_left_to_users():
+    with WorkloadStage(1, 3, workloads=(Workload("web", POOL, 3, 3000),)) as stage:
+        stage.happen([Breaks(0, which, StepKind.RESTART_SERVICES) for which in (1, 2)])
+        with pytest.raises(RuleBroken, match="web runs 1 of 3"):
+            stage.require_pods(timedelta())
+        stage.require_pods(5 * MINUTE)

@@ -42,7 +42,9 @@ def why_last_copy(
 
 
 def _belongs_to_one_replica(claim: str, replicas: Sequence[PodState]) -> bool:
-    is_shared = sum(claim in _list_claims(pod) for pod in replicas) > 1
+    mounted = (own for pod in replicas for own in _list_claims(pod))
+    alike = [own for own in mounted if own.rstrip(digits) == claim.rstrip(digits)]
+    is_shared = len(alike) > 1 and set(alike) == {claim}
     return not is_shared and any(_shares_template(pod, claim) for pod in replicas)
 
 

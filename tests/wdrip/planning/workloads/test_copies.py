@@ -69,3 +69,9 @@ def test_replica_that_needs_the_shared_volume_of_the_drained_node_is_no_other_co
     pods = [replica(f"db-{number}", is_ready=False) for number in range(2)]
     pods = [pod.model_copy(update={"claims": ("shared",), "node": node}) for pod in pods]
     assert why_last_copy("drained", ["shop/shared"], pods, 2, {"drained", "other"}) == ""
+
+
+def test_claim_stays_one_replicas_own_if_another_replica_mounts_it_too():
+    reader = replica("db-1", is_ready=True).model_copy(update={"claims": ("data-db-0", "data-db-1")})
+    pods = [replica("db-0", is_ready=True), reader]
+    assert "has no pod" in why_last_copy("drained", ["shop/data-db-0"], pods, 3, {"other"})

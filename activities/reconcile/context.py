@@ -3,6 +3,7 @@
 import hashlib
 from collections.abc import Mapping
 from dataclasses import dataclass
+from datetime import datetime
 from typing import Protocol
 
 from temporalio import activity
@@ -24,6 +25,7 @@ from wdrip.models.observation.cluster import Observed
 from wdrip.models.observation.workload import ScalingDecision
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Memory
+from wdrip.models.reconcile.pause import Pause
 from wdrip.models.reconcile.stored_memory import StoredMemory
 from wdrip.planning.facts.blockers import (
     find_problems,
@@ -247,7 +249,7 @@ def _update_memory(previous: Memory, observed: Observed, record: ClusterRecord, 
         # A recovery has not written the requested size to the restored MasterSet yet. Forget the number of
         # masters reached so far, or that size would look like a scale-up.
         memory = memory.model_copy(update={"masters_reached": 0})
-    memory = record_pauses(memory, observation, task.pause)
+    memory = record_pauses(memory, observation, _find_pause(task, record, observation.at))
     memory = record_lost_nodes(ControlPlane(observation, memory, record.config, record))
     memory = record_held(ControlPlane(observation, memory, record.config, record))
     # Failed writes are reported until the next status is written.
@@ -258,6 +260,12 @@ def _update_memory(previous: Memory, observed: Observed, record: ClusterRecord, 
     plane = ControlPlane(observation, memory, record.config, record)
     blockers += tuple(rotation_blockers(plane))
     return memory.model_copy(update={"obstacles": blockers, "dependents": update_dependents(plane)})
+
+
+def _find_pause(task: Task, record: ClusterRecord, now: datetime) -> Pause | None:
+    """Return the task's pause. A watch can outlast that pause, and only the record shows its end."""
+    has_ended = record.pause is None or record.pause.until <= now
+    return None if isinstance(task, StepWatchTask) and has_ended else task.pause
 
 
 def _store_objects(

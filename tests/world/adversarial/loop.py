@@ -303,7 +303,11 @@ class Loop:
         alerts = self.stalls.alerts
         try:
             while True:
-                found = watch(self._access, task.model_copy(update={"stalled": alerts.stalled}), wait)
+                found = watch(
+                    self._access,
+                    task.model_copy(update={"stalled": alerts.stalled, "pause": self.pause}),
+                    wait,
+                )
                 if found.stalls is None:
                     return True
                 self.stalls.events += alerts.observe_stalls(found.stalls, self._cluster.now())

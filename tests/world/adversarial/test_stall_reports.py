@@ -64,6 +64,22 @@ def test_a_pause_that_begins_during_a_step_is_no_stall():
     assert seen == [(3, [])]
 
 
+def test_a_pause_that_ends_during_a_step_no_longer_stops_the_time_of_a_stall():
+    stage, seen = sell_out(Stage(1, 0)), []
+    run(stage, 35)
+
+    def pause_briefly():
+        Paused(0, 120).happen(stage)
+        stage.later(200, lambda: seen.append(stage.loop.read_facts().memory))
+
+    stage.loop.mishaps.append(Mishap.HANGS)
+    begin = stage.loop.judge.begin
+    stage.loop.judge.begin = lambda act: (begin(act), seen or stage.later(60, pause_briefly))
+    run(stage, 15)
+    assert seen[0].pause is None
+    assert "nodepool/a" in seen[0].shortfalls
+
+
 def test_pools_beyond_the_fifth_share_one_notification():
     stage = Stage(1, 0)
     stage.cluster.in_stock = False

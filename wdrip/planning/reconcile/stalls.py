@@ -149,14 +149,14 @@ def _explain(plane: ControlPlane, gap: Gap, since: datetime) -> tuple[str, str]:
 
 def _find_last_failure(memory: Memory, gap: Gap, since: datetime) -> Attempt | None:
     """Return the last failure that can explain the stall."""
-    subject, decision = gap.subject, gap.decision
+    subject, decision, masters = gap.subject, gap.decision, memory.shortfalls.get(MASTER_SET)
     if isinstance(decision, Wait) and decision.reason_code not in (*_VAGUE_REASONS, *_AFTER_FAILURE):
         return None
 
     def concerns_subject(attempt: Attempt) -> bool:
         if subject.startswith(NODE_POOL):
             return attempt.group == pool_group(subject.removeprefix(NODE_POOL))
-        if subject == CLUSTER and MASTER_SET in memory.shortfalls:
+        if subject == CLUSTER and masters is not None and masters.since <= attempt.finished:
             # Any other failure may belong to the masters' own stall.
             return isinstance(decision, Act) and decision.step is attempt.step
         return not attempt.group.startswith(pool_group(""))

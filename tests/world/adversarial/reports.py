@@ -4,10 +4,16 @@ from datetime import timedelta
 
 from starters.client.health import build_status
 from starters.status import _exit_code
-from tests.world.adversarial.history import Stage
+from tests.world.adversarial.history import POOL, Stage
 from wdrip.planning.events.messages import compose, describe_event
 
 MINUTE = timedelta(minutes=1)
+
+
+def sell_out(stage: Stage, size: int = 3) -> Stage:
+    stage.cluster.in_stock = False
+    stage.cluster.apply_pool(POOL, size)
+    return stage
 
 
 def run(stage: Stage, minutes: int) -> None:

@@ -9,9 +9,8 @@ from tests.world.adversarial.loop import Mishap
 from tests.world.adversarial.neighbours.history import ListFails, Refuses, SharedStage
 from tests.world.adversarial.neighbours.pods import Workload
 from tests.world.adversarial.neighbours.refusals import Write
-from tests.world.adversarial.reports import MINUTE, exit_code, notifications, run
+from tests.world.adversarial.reports import MINUTE, exit_code, notifications, run, sell_out
 from tests.world.adversarial.rules import RuleBroken
-from tests.world.adversarial.test_stalls import sell_out
 from tests.world.adversarial.workloads.history import WorkloadStage
 from tests.world.machines import ZONES
 from wdrip.models.reconcile.decision import StepKind, Wait

@@ -27,7 +27,7 @@ from tests.world.adversarial.neighbours.cloud import Ecs, Scripts
 from tests.world.adversarial.neighbours.history import AUTOSCALED, Jobs, ListFails, SharedStage, autoscaled
 from tests.world.adversarial.neighbours.pods import Storage, Workload
 from tests.world.adversarial.neighbours.refusals import Refuser, Write
-from tests.world.adversarial.reports import MINUTE, exit_code, notifications, run
+from tests.world.adversarial.reports import MINUTE, exit_code, notifications, run, sell_out
 from tests.world.adversarial.rules import RuleBroken
 from tests.world.adversarial.sources import Lie, Source
 from tests.world.adversarial.workloads.history import (
@@ -42,12 +42,6 @@ from tests.world.machines import ZONES
 from wdrip.models.config.maintenance import MaintenanceWindow
 from wdrip.models.reconcile.decision import Act, Settled, StepKind, Wait
 from wdrip.models.reconcile.system_events import SystemEvent
-
-
-def sell_out(stage: Stage, size: int = 3) -> Stage:
-    stage.cluster.in_stock = False
-    stage.cluster.apply_pool(POOL, size)
-    return stage
 
 
 def test_a_sold_out_pool_needs_a_user_after_30_minutes_until_it_grows() -> None:

@@ -35,7 +35,8 @@ from wdrip.planning.facts.blockers import (
 )
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.credentials import forget_denied_attempts
-from wdrip.planning.facts.symptoms import refresh_memory, retain_workers
+from wdrip.planning.facts.known_machines import retain_workers
+from wdrip.planning.facts.symptoms import refresh_memory
 from wdrip.planning.facts.system_events import cloud_blockers
 from wdrip.planning.gates.pause import pause_blockers, record_pauses
 from wdrip.planning.healing.lost_nodes import record_lost_nodes

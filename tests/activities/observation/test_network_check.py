@@ -14,8 +14,9 @@ from wdrip.errors import PermanentError
 from wdrip.models.reconcile.memory import Memory
 from wdrip.nodes.launcher import render_standalone
 from wdrip.nodes.network_probe import PROBE_POD_NETWORK
+from wdrip.planning.facts.known_machines import retain_workers
 from wdrip.planning.facts.network_check import VXLAN_PORT, is_probing, report_blocked_network
-from wdrip.planning.facts.symptoms import refresh_memory, retain_workers
+from wdrip.planning.facts.symptoms import refresh_memory
 
 __all__ = ["cloud", "record"]
 

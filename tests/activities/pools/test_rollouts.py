@@ -20,7 +20,7 @@ from wdrip.models.change.template import Template
 from wdrip.models.cluster.changes import begin_change
 from wdrip.models.reconcile.decision import Settled
 from wdrip.models.reconcile.memory import Memory
-from wdrip.planning.facts.symptoms import retain_workers
+from wdrip.planning.facts.known_machines import retain_workers
 from wdrip.planning.pools.drain import DrainOutcome, DrainRound, plan_drain
 from wdrip.planning.pools.outdated import count_outdated
 

@@ -10,6 +10,7 @@ from wdrip.models.reconcile.decision import Wait
 from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts import symptoms
+from wdrip.planning.facts.known_machines import was_removed_by_wdrip
 from wdrip.planning.facts.remediation import CONFIRM_AFTER
 from wdrip.planning.facts.retries import RECENT
 from wdrip.planning.facts.topology import instance_of, members_without_machine, nodes_without_machine
@@ -111,7 +112,7 @@ def _find_gone_by_node(observation: ClusterObservation, memory: Memory) -> Itera
         if is_spot:
             continue
         since = symptoms.since(memory, symptoms.NODE_WITHOUT_MACHINE, node.name)
-        if since is not None and not symptoms.was_removed_by_wdrip(memory, instance):
+        if since is not None and not was_removed_by_wdrip(memory, instance):
             yield instance, GoneMachine(node.node_pool, since)
 
 
@@ -122,7 +123,7 @@ def _find_gone_by_member(
     for member in members_without_machine(observation):
         instance = instance_of(member.name) or member.id
         since = symptoms.since(memory, symptoms.MEMBER_WITHOUT_MACHINE, member.id)
-        if since is not None and not member.learner and not symptoms.was_removed_by_wdrip(memory, instance):
+        if since is not None and not member.learner and not was_removed_by_wdrip(memory, instance):
             yield instance, GoneMachine(pool="", since=since)
 
 

@@ -31,7 +31,8 @@ from wdrip.models.observation.cluster import (
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.reconcile.memory import KnownMachine, Memory, Outcome, pool_group
 from wdrip.models.reconcile.step_kind import StepKind
-from wdrip.planning.facts import leases, symptoms
+from wdrip.planning.facts import leases
+from wdrip.planning.facts.known_machines import was_removed_by_wdrip
 from wdrip.planning.facts.topology import address_of, instance_of, is_alive
 
 LOOKUP_PERIOD = timedelta(hours=1)
@@ -123,7 +124,7 @@ class MachineInventory:
         # A remembered machine matters if it may still exist, or if etcd, the record or a Node refers to it.
         for instance, machine in self.memory.machines.items():
             recent = machine.seen > self.at - LOOKUP_PERIOD
-            may_exist = recent and not symptoms.was_removed_by_wdrip(self.memory, instance)
+            may_exist = recent and not was_removed_by_wdrip(self.memory, instance)
             if may_exist or instance in referenced:
                 yield instance, vars(machine)
 
@@ -138,7 +139,7 @@ class MachineInventory:
                 pool = attempt.group.removeprefix(pool_group(""))
                 ids, facts = (attempt.subject,), {"role": names.ROLE_WORKER, "node_pool": pool}
             for instance in ids:
-                if not symptoms.was_removed_by_wdrip(self.memory, instance):
+                if not was_removed_by_wdrip(self.memory, instance):
                     yield instance, {**facts, "created": attempt.started, "seen": attempt.started}
 
     @cached_property

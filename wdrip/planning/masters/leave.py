@@ -9,6 +9,7 @@ from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.etcd.quorum import ChangeKind
 from wdrip.planning.facts import symptoms
 from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.facts.known_machines import was_removed_by_wdrip
 from wdrip.planning.facts.outdated_masters import list_failed_drains
 from wdrip.planning.facts.remediation import CONFIRM_AFTER
 from wdrip.planning.facts.topology import Master, instance_of
@@ -196,7 +197,7 @@ def _remove_orphaned_member(plane: ControlPlane, member: EtcdMember, name: str) 
         return Wait(
             message=f"etcd member {name} could not be removed; the removal will be retried", until=until
         )
-    by_wdrip = symptoms.was_removed_by_wdrip(plane.memory, subject)
+    by_wdrip = was_removed_by_wdrip(plane.memory, subject)
     breaker_wait = None if member.learner or by_wdrip else plane.circuit_breaker_for_gone(pool="")
     if breaker_wait is not None:
         return breaker_wait

@@ -7,7 +7,7 @@ from wdrip.models.observation.cluster import MachineState, NodeState
 from wdrip.models.reconcile.memory import Attempt, Outcome, pool_group
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.control_plane import ControlPlane
-from wdrip.planning.facts.symptoms import JOIN_DEADLINE
+from wdrip.planning.facts.known_machines import JOIN_DEADLINE
 
 REFUSAL_TTL = timedelta(hours=6)
 """How long a refusal explains later join failures of the same machine. After that it is replaced."""

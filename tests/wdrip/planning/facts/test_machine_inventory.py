@@ -15,8 +15,9 @@ from wdrip.models.observation.cluster import Discovery, Observed
 from wdrip.models.reconcile.decision import Act, Decision, StepKind, Wait
 from wdrip.models.reconcile.memory import Attempt, Memory, Outcome, pool_group
 from wdrip.planning.facts.circuit_breakers import CONFIRM_GONE_AFTER
+from wdrip.planning.facts.known_machines import retain_workers
 from wdrip.planning.facts.machine_inventory import LookupResult, MachineInventory
-from wdrip.planning.facts.symptoms import refresh_memory, retain_workers
+from wdrip.planning.facts.symptoms import refresh_memory
 from wdrip.planning.gates.machine_guards import RETAG_AFTER
 from wdrip.planning.pools.scale import plan_pools
 from wdrip.planning.reconcile.decide import decide

@@ -95,6 +95,7 @@ class StallJudge:
     _outdated: set[str] = field(default_factory=set)
     _orphans: tuple[set[str], datetime] | None = None
     """The Nodes without machines, and since when they have been the only work that is left."""
+    _worked: set[str] = field(default_factory=set)
     _judged_events: int = 0
 
     def look(self) -> None:
@@ -194,7 +195,10 @@ class StallJudge:
                 self._reclaims[group] = {host.id for host in hosts if host.has_notice or judge.is_sound(host)}
             # A held machine that breaks gets a replacement, which is progress towards the pool's spec.
             holds = held & {host.id for host in judge._group(group)}, working_held
-            aim = goal, holds, self._reclaims.get(group), paused
+            # So does a machine that has never worked. Its removal then has its own time.
+            self._worked |= {host.id for host in hosts if judge.counts_as_declared(host)}
+            is_tidying = bool(group) and not missing and any(host.id not in self._worked for host in staying)
+            aim = goal, holds, self._reclaims.get(group), paused, is_tidying
             if group in self.list_refused():
                 # No machine can get the new spec, so the repair of an outdated one is progress.
                 missing += sum(host.id in due and not judge.is_sound(host) for host in hosts)

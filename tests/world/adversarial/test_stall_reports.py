@@ -4,7 +4,19 @@ from datetime import timedelta
 
 import pytest
 
-from tests.world.adversarial.history import BEGIN, POOL, Breaks, Masters, Paused, Released, Stage, Workers
+from tests.world.adversarial import changes
+from tests.world.adversarial.history import (
+    BEGIN,
+    POOL,
+    Breaks,
+    Loops,
+    Masters,
+    Paused,
+    Released,
+    Stage,
+    Worker,
+    Workers,
+)
 from tests.world.adversarial.loop import Mishap
 from tests.world.adversarial.neighbours.history import ListFails, Refuses, SharedStage
 from tests.world.adversarial.neighbours.pods import Workload
@@ -88,6 +100,11 @@ def test_pools_beyond_the_fifth_share_one_notification():
     *_, last = texts = notifications(stage)
     assert len(texts) == 6
     assert "more pools make no progress (f, g); nodepool/f has stalled" in last
+
+
+def test_a_working_machine_is_progress_although_a_failed_one_cannot_be_removed():
+    edit = changes.EditsPool(0, 0, 0, fails=True)
+    changes.ChangeWorld(1, 1).play([edit, changes.Resumed(150), Worker(0, Mishap.HANGS), Loops(0, 0, 2)])
 
 
 @pytest.fixture

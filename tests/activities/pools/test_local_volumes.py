@@ -4,6 +4,7 @@ from datetime import timedelta
 
 import pytest
 
+from activities.pools import removal
 from tests.activities.pools.hosting import EDIT, LOCAL
 from tests.activities.scripted import budget_item
 from wdrip.errors import PermanentError
@@ -101,6 +102,23 @@ def test_evicted_replica_keeps_its_volume_if_another_fails_meanwhile(cluster, mo
     cluster.run(14)
     assert (len(set(old) - cluster.nodes()), cluster.cordoned()) == (int(recovers), set())
     assert ("stays while the replica" in cluster.details()) != recovers
+
+
+def test_no_replica_is_evicted_if_the_volumes_become_unreadable_just_before_the_drain(cluster, monkeypatch):
+    old = cluster.start(3, drain=REPLICATED)
+    cluster.add_replicated_database()
+    list_claims = removal.list_local_claims
+
+    def list_while_forbidden(*arguments):
+        with monkeypatch.context() as patch:
+            patch.setattr(cluster.api, "list_volumes", forbid)
+            return list_claims(*arguments)
+
+    monkeypatch.setattr(removal, "list_local_claims", list_while_forbidden)
+    cluster.apply(3, **EDIT, drain=REPLICATED)
+    cluster.run(14)
+    assert cluster.count(StepKind.SHRINK_POOL)
+    assert (set(old) - cluster.nodes(), cluster.cordoned(), cluster.evictions()) == (set(), set(), [])
 
 
 def test_ignored_preflight_takes_one_replica_at_a_time_if_the_pool_replicates(cluster):

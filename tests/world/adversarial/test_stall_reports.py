@@ -13,6 +13,7 @@ from tests.world.adversarial.history import (
     Masters,
     Paused,
     Released,
+    Resumed,
     Stage,
     Worker,
     Workers,
@@ -104,7 +105,7 @@ def test_pools_beyond_the_fifth_share_one_notification():
 
 def test_a_working_machine_is_progress_although_a_failed_one_cannot_be_removed():
     edit = changes.EditsPool(0, 0, 0, fails=True)
-    changes.ChangeWorld(1, 1).play([edit, changes.Resumed(150), Worker(0, Mishap.HANGS), Loops(0, 0, 2)])
+    changes.ChangeWorld(1, 1).play([edit, Resumed(150), Worker(0, Mishap.HANGS), Loops(0, 0, 2)])
 
 
 @pytest.fixture

@@ -555,6 +555,7 @@ class SimulatedCluster(Machines):
     def add_node(self, instance_id: str, ready: bool = False) -> None:
         """A kubelet registers its Node."""
         with self.changed:
+            self.hosts[instance_id].awaits_join = False
             self.nodes.setdefault(self.hosts[instance_id].node_name, Node(ready=ready, created=self.now()))
             self.changed.notify_all()
 

@@ -175,6 +175,7 @@ class Effects:
         def launch(number: int, zone: str) -> None:
             self._require_stock()
             host = self._cluster.add_host(f"{token}/{number}", zone, names.ROLE_MASTER)
+            host.awaits_join = host.node_name not in self._cluster.nodes
             if record := self._record():
                 _install(host, record, master_digest(record))
 
@@ -209,7 +210,7 @@ class Effects:
         self._start_kubelet(host)
 
     def _start_kubelet(self, host: Host) -> None:
-        if host.kubelet_works and host.node_name not in self._cluster.nodes:
+        if host.kubelet_works and not host.awaits_join and host.node_name not in self._cluster.nodes:
             self._cluster.add_node(host.id)
 
     def _restart_controllers(self, instance_id: str) -> None:
@@ -460,6 +461,7 @@ class Effects:
                 return launch.zone_id, "OperationDenied.NoStock: the type is sold out"
             zone, pool = launch.zone_id, launch.node_pool
             host = self._cluster.add_host(token, zone, names.ROLE_WORKER, pool)
+            host.awaits_join = host.node_name not in self._cluster.nodes
             if record := self._record():
                 _install(host, record, worker_tag(record, self._cluster.pools[pool].spec))
             subject = host.id

@@ -60,6 +60,8 @@ class Host:
     load: Load | None = None
     blank: bool = False
     """Its system disk is fresh: no kubelet runs before it has joined again."""
+    awaits_join: bool = False
+    """True from its launch until `kubeadm join`. A kubelet that starts before that registers no Node."""
     controllers: bool = True
     """False on a master whose manifests of controller manager and scheduler are gone."""
     ahead: timedelta = timedelta()

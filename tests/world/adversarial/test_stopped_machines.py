@@ -1,8 +1,10 @@
-"""A failed start says nothing about a machine that has run since."""
+"""What wdrip concludes from the start of a stopped machine."""
 
+from tests.world.adversarial.changes import Applies, ChangeWorld
 from tests.world.adversarial.history import POOL, NoStock, Stage, Stops, Worker
 from tests.world.adversarial.loop import Mishap
 from tests.world.adversarial.reports import run
+from wdrip.models.reconcile.step_kind import StepKind
 
 
 def test_a_start_that_worked_despite_its_error_does_not_hasten_the_verdict_of_a_lost_quorum():
@@ -22,3 +24,7 @@ def test_a_worker_that_a_user_has_started_is_started_when_it_stops_again():
     Stops(0, 1).happen(stage)
     run(stage, 10)
     assert (host.id in stage.cluster.hosts, host.status) == (True, "Running")
+
+
+def test_a_new_master_that_is_started_before_its_join_must_still_pass_that_join():
+    ChangeWorld(1, 0).play([Applies(0, 0, StepKind.JOIN_CONTROL_PLANE), Stops(400, 1)])

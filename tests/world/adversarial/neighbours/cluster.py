@@ -230,6 +230,7 @@ class SharedCluster(PodControllers):
 
     def add_node(self, instance_id: str, ready: bool = False) -> None:
         """The machine's kubelet starts."""
+        self.hosts[instance_id].awaits_join = False
         self.registering.add(instance_id)
         self.run_controllers()
 

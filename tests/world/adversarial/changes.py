@@ -81,7 +81,7 @@ class ChangeJudge(Judge):
         self._unproven: set[str] = set()
         """The worker nodes whose last join or check in a rollout has failed."""
         self._unavailable: set[str] = set()
-        """The groups of the pools whose last launch has created no machine."""
+        """The groups of the pools in which a launch has created no machine, and none has succeeded since."""
         self._last: Act | None = None
         self._is_repeated = False
         self._strategies: dict[str, set[Strategy]] = {}
@@ -100,7 +100,7 @@ class ChangeJudge(Judge):
     def note(self, attempts: tuple[Attempt, ...]) -> None:
         super().note(attempts)
         launches = [attempt for attempt in attempts if attempt.step is StepKind.GROW_POOLS]
-        self._unavailable -= {one.group for one in launches}
+        self._unavailable -= {one.group for one in launches if one.outcome is Outcome.DONE}
         created = {one.group for one in launches if one.subject.startswith("i-")}
         self._unavailable |= {one.group for one in launches} - created
         failed = (attempt for attempt in attempts if attempt.outcome is Outcome.FAILED)

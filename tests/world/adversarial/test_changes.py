@@ -343,6 +343,12 @@ def test_deletion_of_a_broken_outdated_machine_is_no_progress_even_if_one_may_be
     assert stall.at - began < timedelta(minutes=40)
 
 
+def test_pool_without_surge_keeps_its_last_machine_if_the_launch_after_a_sold_out_one_fails_its_check():
+    world = ChangeWorld(1, 3)
+    world.play([EditsPool(0, 0, 0, fails=True), happens.NoStock(0, 800), happens.Workers(400, 1)])
+    assert "pool a has 0 of 1 machines" not in [act.reason for act in world.loop.acts]
+
+
 def test_chain_takes_every_machine_through_each_minor_version() -> None:
     world = ChangeWorld(1, 2)
     world.play([Applies(0, minors=2)])

@@ -96,6 +96,8 @@ class StallJudge:
     _orphans: tuple[set[str], datetime] | None = None
     """The Nodes without machines, and since when they have been the only work that is left."""
     _worked: set[str] = field(default_factory=set)
+    _sound_at: dict[str, datetime] = field(default_factory=dict)
+    """When each machine last worked."""
     _judged_events: int = 0
 
     def look(self) -> None:
@@ -113,6 +115,8 @@ class StallJudge:
         # While the API server answers from the past, nothing shows what users have declared since.
         is_hidden = cluster.lies.get(Source.API, (None, 0))[0] is Lie.LAGS
         before, self._short = self._short, {}
+        sound_at = dict(self._sound_at)
+        self._sound_at |= {host.id: now for host in cluster.hosts.values() if judge.is_sound(host)}
         earlier, self._outdated = self._outdated, set(self.outdated())
         for group, goal, distance in () if is_paused or is_hidden else self._measure():
             known = before.get(group)
@@ -132,6 +136,7 @@ class StallJudge:
                 # An edit is no progress. Once machines have changed too, only wdrip knows what it has seen.
                 known.goal, known.closest = goal, distance
             has_moved = known is None or goal != known.goal or distance < known.closest
+            has_moved = has_moved or distance - self._count_unnoticed(hosts, sound_at) < known.closest
             self._short[group] = _Shortfall(goal, distance, now, machines=machines) if has_moved else known
             if has_moved and known is not None and goal == known.goal:
                 self._short[group].closest_before = known.closest
@@ -145,6 +150,13 @@ class StallJudge:
                 state = goal, [(host.id, judge.is_sound(host)) for host in judge._group(group)]
                 is_same = group in steady and steady[group][0] == state
                 self._steady[group] = steady[group] if is_same else (state, now)
+
+    def _count_unnoticed(self, hosts: list[tuple[str, bool]], sound_at: dict[str, datetime]) -> int:
+        """If a new machine has just begun to work, count the others whose failure may not show yet."""
+        now = self.judge().cluster.now()
+        has_gained = any(is_sound and host not in sound_at for host, is_sound in hosts)
+        failed_at = (sound_at[host] for host, is_sound in hosts if not is_sound and host in sound_at)
+        return sum(now - at < DETECTION for at in failed_at) if has_gained else 0
 
     def _hides_distance(self, group: str) -> bool:
         cluster = self.judge().cluster

@@ -9,8 +9,10 @@ from tests.world.adversarial.history import (
     BEGIN,
     POOL,
     Breaks,
+    Hangs,
     Loops,
     Masters,
+    Part,
     Paused,
     Released,
     Resumed,
@@ -106,6 +108,11 @@ def test_pools_beyond_the_fifth_share_one_notification():
 def test_a_working_machine_is_progress_although_a_failed_one_cannot_be_removed():
     edit = changes.EditsPool(0, 0, 0, fails=True)
     changes.ChangeWorld(1, 1).play([edit, Resumed(150), Worker(0, Mishap.HANGS), Loops(0, 0, 2)])
+
+
+def test_a_new_master_is_progress_while_the_failure_of_another_does_not_show_yet():
+    broken = Breaks(400, 0, StepKind.REPLACE_SYSTEM_DISK, Part.KUBELET)
+    Stage(3, 0).play([Released(60, 0), broken, Hangs(60, 1)])
 
 
 @pytest.fixture

@@ -7,7 +7,9 @@ from datetime import datetime
 from wdrip.models.cluster.digests import pool_digest
 from wdrip.models.observation.cluster import ClusterObservation, NodePoolState
 from wdrip.models.observation.workload import PoolObservation
-from wdrip.models.reconcile.memory import Memory, PoolMemory, Stall
+from wdrip.models.reconcile.memory import Memory, Outcome, PoolMemory, Stall
+from wdrip.models.reconcile.step_kind import StepKind
+from wdrip.planning.facts.topology import instance_of
 
 
 def update_pools(
@@ -29,13 +31,28 @@ def update_pools(
             before.get(pool.name, PoolMemory()),
             counts[pool.name],
             observation.at,
+            is_drained_lost=_is_drained_lost(memory, observation, pool),
         )
         for pool in observation.node_pools
     }
 
 
+def _is_drained_lost(memory: Memory, observation: ClusterObservation, pool: NodePoolState) -> bool:
+    """True if the machines of the pool's last drain are gone, although their removal did not finish."""
+    drained = {instance_of(node) for node in pool.evicted.nodes} if pool.evicted else set()
+    removals = (memory.last(instance, StepKind.SHRINK_POOL) for instance in drained)
+    was_removed = any(removal and removal.outcome is Outcome.DONE for removal in removals)
+    return not was_removed and drained.isdisjoint(machine.instance_id for machine in observation.machines)
+
+
 def _pool_memory(
-    pool: NodePoolState, observed: PoolObservation, before: PoolMemory, machines: int, at: datetime
+    pool: NodePoolState,
+    observed: PoolObservation,
+    before: PoolMemory,
+    machines: int,
+    at: datetime,
+    *,
+    is_drained_lost: bool,
 ) -> PoolMemory:
     """Return what to remember about a pool, from this observation and the previous pass's memory (`before`).
 
@@ -65,7 +82,7 @@ def _pool_memory(
         machines=machines,
         ordered_removals=_count_requested_removals(before, limit, machines),
         unready_since=unready_since if observed.workload_wait else None,
-        stall=_update_stall(before.stall, pool, observed, at),
+        stall=_update_stall(before.stall, pool, observed, at, is_drained_lost=is_drained_lost),
         accepted=observed.accepted,
         disk_zones=observed.disk_zones,
         spot_volumes=observed.spot_volumes,
@@ -97,7 +114,12 @@ def _count_requested_removals(before: PoolMemory, limit: int, machines: int) -> 
 
 
 def _update_stall(
-    before: Stall | None, pool: NodePoolState, observed: PoolObservation, at: datetime
+    before: Stall | None,
+    pool: NodePoolState,
+    observed: PoolObservation,
+    at: datetime,
+    *,
+    is_drained_lost: bool,
 ) -> Stall | None:
     """Return the stall that stops the pool's rollout, or None. before: the stall of the previous pass.
 
@@ -109,7 +131,7 @@ def _update_stall(
     if wait is not None and wait.until is not None and at >= wait.until:
         return Stall(at=evicted.since, message=wait.message)
     # Ready pods alone do not end a stall, because they may be running on the old machine again. They end it
-    # only if they may have been unable to start until that machine was deleted.
-    has_recovered = observed.workloads_ready and evicted.after_deletion
+    # only if they may have been unable to start until that machine was deleted or lost.
+    has_recovered = observed.workloads_ready and (evicted.after_deletion or is_drained_lost)
     is_same_drain = before is not None and before.at == evicted.since
     return None if is_same_drain and has_recovered else before

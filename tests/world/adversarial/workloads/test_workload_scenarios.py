@@ -385,3 +385,11 @@ def test_a_rollout_keeps_the_last_machine_in_the_zone_of_a_disk_whose_pod_is_not
     stage.run(HOUR)
     assert stage.cluster.pods["db-0"].node == host.node_name
     assert "db-0 fits on no other Node" in stage.shown()
+
+
+def test_a_rollout_continues_once_the_broken_machine_that_made_a_pod_late_is_gone(start):
+    stage = start(2, Workload("db", POOL, 1, storage=Storage.ZONAL, max_unavailable=0))
+    remedies = StepKind.DELETE_MACHINE, StepKind.REPLACE_SYSTEM_DISK
+    stage.play(
+        [EditsPool(100), Breaks(150, 1, remedies[0], Part.KUBELET), Breaks(400, 2, remedies[1], Part.KUBELET)]
+    )

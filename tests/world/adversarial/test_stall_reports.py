@@ -17,6 +17,7 @@ from tests.world.adversarial.history import (
     Released,
     Resumed,
     Stage,
+    Untagged,
     Worker,
     Workers,
 )
@@ -113,6 +114,13 @@ def test_a_working_machine_is_progress_although_a_failed_one_cannot_be_removed()
 def test_a_new_master_is_progress_while_the_failure_of_another_does_not_show_yet():
     broken = Breaks(400, 0, StepKind.REPLACE_SYSTEM_DISK, Part.KUBELET)
     Stage(3, 0).play([Released(60, 0), broken, Hangs(60, 1)])
+
+
+def test_a_machine_that_failed_its_check_is_no_progress_when_it_loses_its_tags():
+    world = changes.ChangeWorld(1, 1)
+    world.play([changes.EditsPool(400, 1, 0, True), Worker(0, Mishap.HANGS), Untagged(1500, 1, 30)])
+    assert any("lost its tags" in line for line in world.loop.judge.log)
+    assert any("nodepool/a has stalled" in text for text in notifications(world))
 
 
 @pytest.fixture

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
-from wdrip.models.observation.cluster import MachineState, NodeState
+from wdrip.models.observation.cluster import Discovery, MachineState, NodeState
 from wdrip.models.reconcile.memory import Attempt, Outcome, pool_group
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.control_plane import ControlPlane
@@ -105,6 +105,13 @@ def find_failed_setup(plane: ControlPlane, machine: MachineState) -> Attempt | N
     if last is None or last.cause is None or not last.cause.setup:
         return None
     return last if machine.is_confirmed and not plane.is_paused(machine.instance_id) else None
+
+
+def has_passed_launch(plane: ControlPlane, machine: MachineState) -> bool:
+    """False for a machine that counts as ready only because it lacks the tags that allow its deletion."""
+    if machine.is_confirmed:
+        return True
+    return _classify_ready(plane, machine.model_copy(update={"discovery": Discovery.LISTED})) == "ready"
 
 
 def join_deadline(plane: ControlPlane, machine: MachineState) -> datetime:

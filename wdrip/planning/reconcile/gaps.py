@@ -38,7 +38,7 @@ from wdrip.planning.pools.accepted import for_new_machines
 from wdrip.planning.pools.autoscaler.startup import StuckNode, find_stuck_node, is_starting
 from wdrip.planning.pools.backoff import why_unavailable, why_zone_is_unavailable
 from wdrip.planning.pools.disk_zones import is_waiting
-from wdrip.planning.pools.machines import MAX_HELD, PoolMachines, classify_machines
+from wdrip.planning.pools.machines import MAX_HELD, PoolMachines, classify_machines, has_passed_launch
 from wdrip.planning.pools.outdated import count_vacated, find_due
 from wdrip.planning.pools.reclaims import list_unhandled
 from wdrip.planning.pools.scale import plan_pool
@@ -299,17 +299,18 @@ class _Pool:
         stage = plane.record.change.position if plane.record and plane.record.change else ""
         needs_user = isinstance(decision, Wait) and decision.reason_code in NEEDS_USER
         is_up_to_date = outdated <= set(plane.memory.held)
-        is_replacing = is_up_to_date and not needs_user and self._only_replaces(size, usable, active)
+        working = [machine for machine in usable if has_passed_launch(plane, machine)]
+        is_replacing = is_up_to_date and not needs_user and self._only_replaces(size, working, active)
         return Gap(
             NODE_POOL + pool.name,
             decision,
             size=size,
             spec=f"{pool.spec_digest} {stage}".strip(),
-            good=sum(machine.instance_id not in outdated for machine in usable),
+            good=sum(machine.instance_id not in outdated for machine in working),
             staying=sum(machine.instance_id not in outdated for machine in active),
             leftover=len(outdated),
             vacated=self._count_vacated(size),
-            replaced=_find_last_replacement(plane, usable) if is_replacing else None,
+            replaced=_find_last_replacement(plane, working) if is_replacing else None,
         )
 
     def _count_vacated(self, size: int) -> int:

@@ -396,6 +396,11 @@ def test_a_removal_that_ecs_shows_late_counts_as_progress_when_it_is_shown() -> 
     ChangeWorld(1, 1).play([EditsPool(0, 0, 0, False), happens.Fails(0, Source.IDS, Lie.LAGS, 1, 2500)])
 
 
+def test_a_deleted_machine_that_ecs_still_lists_uses_up_max_unavailable_after_failed_removals() -> None:
+    lag = happens.Fails(0, Source.TAGS, Lie.LAGS, 1, 800)
+    ChangeWorld(1, 2).play([EditsPool(0, 0, 0, False), happens.Loops(0, 0, 12), lag])
+
+
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("number", SEEDS)
 @pytest.mark.parametrize("first", [CHANGES, EDITS], ids=["cluster", "pool"])

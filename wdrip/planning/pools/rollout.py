@@ -5,7 +5,7 @@ that many outdated machines, plus `maxUnavailable`. A new machine that fails is 
 next batch, the evicted workloads must be Ready again (`batch.py`).
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 
 from wdrip.models.api.conditions import Reason
 from wdrip.models.base.refusal import describe_failure
@@ -89,15 +89,19 @@ def replace_next(context: PoolContext) -> Decision:
     held = context.plane.memory.held
     being_healed = (machine for machine in context.machines.unhealthy if machine.instance_id not in held)
     if unhealthy := select_staying(context, being_healed):
-        if all(context.plane.is_paused(machine.instance_id) for machine in unhealthy):
-            return wait_for_annotation(f"healing of {describe_machines(unhealthy)} is held")
-        message = f"the rollout of pool {name} waits until {describe_machines(unhealthy)} is Ready"
-        return Wait(message=message, reason_code=Reason.NOT_READY)
+        return _wait_for_healing(context, unhealthy)
     if context.pool.spec.autoscaling is not None and context.scaling is None:
         message = f"the rollout of pool {name} waits until the autoscaler can decide on its size"
         return Wait(message=message, reason_code=Reason.WORKLOAD_UNREADABLE)
     reason = f"pool {name} replaces outdated machines, {len(due)} of {context.pool.desired} are left"
     return _wait_for_volumes(context) or _plan_batch(context, reason)
+
+
+def _wait_for_healing(context: PoolContext, unhealthy: Sequence[MachineState]) -> Wait:
+    if all(context.plane.is_paused(machine.instance_id) for machine in unhealthy):
+        return wait_for_annotation(f"healing of {describe_machines(unhealthy)} is held")
+    message = f"the rollout of pool {context.pool.name} waits until {describe_machines(unhealthy)} is Ready"
+    return Wait(message=message, reason_code=Reason.NOT_READY)
 
 
 def _plan_batch(context: PoolContext, reason: str) -> Decision:
@@ -116,7 +120,14 @@ def _plan_removals(context: PoolContext, max_unavailable: int, reason: str) -> D
     new_nodes = {old.instance_id: new.node_name for old, new in pairs}
     paired = [old for old, _ in pairs]
     unpaired = [machine for machine in context.rollout.replaceable if machine.instance_id not in new_nodes]
-    limit = _count_usable_surge(context, paired) + max_unavailable
+    # A broken machine that this step cannot remove is unavailable already.
+    unhealthy = context.machines.unhealthy
+    skipped = [machine for machine in unhealthy if machine not in context.rollout.replaceable]
+    blocked = [machine for machine in unhealthy if machine in unpaired and _is_blocked(context, machine)]
+    limit = sum(not _is_blocked(context, old) for old in paired)
+    limit += max(0, max_unavailable - len(skipped) - len(blocked))
+    if skipped and max_unavailable and not limit:
+        return _wait_for_healing(context, skipped)
     decision = shrink.remove_some(context, [*paired, *unpaired], limit, reason)
     if not isinstance(decision, Act):
         return decision
@@ -129,16 +140,13 @@ def _plan_removals(context: PoolContext, max_unavailable: int, reason: str) -> D
     return shrink.watch_workloads(context, decision)
 
 
-def _count_usable_surge(context: PoolContext, replaced: Iterable[MachineState]) -> int:
-    """Count how many removals the surge machines allow. `replaced` has the old machine of each.
+def _is_blocked(context: PoolContext, machine: MachineState) -> bool:
+    """True if the machine's removal is in backoff. Its surge machine stays reserved for it meanwhile.
 
-    While an old machine's removal is in backoff, its surge machine stays reserved for it and allows none.
-    One that `counts_as_removal` is counted anyway, because `shrink.remove_some` subtracts it itself.
+    False for one that `counts_as_removal`, because `shrink.remove_some` subtracts that itself.
     """
     plane, facts = context.plane, context.facts
-    return sum(
-        not removal_backoff(plane, old, facts) or counts_as_removal(plane, old, facts) for old in replaced
-    )
+    return bool(removal_backoff(plane, machine, facts)) and not counts_as_removal(plane, machine, facts)
 
 
 def _wait_for_volumes(context: PoolContext) -> Wait | None:

@@ -1,0 +1,62 @@
+"""A broken machine that a rollout cannot remove counts towards `maxUnavailable`."""
+
+from datetime import timedelta
+
+import pytest
+
+from tests.wdrip.planning.pods_and_nodes import NOW
+from tests.wdrip.planning.pools.observations import ZONES, a_pool, machine, ready, seen
+from tests.world.planes import config, record
+from wdrip.models.api.conditions import Reason
+from wdrip.models.observation.workload import PoolObservation
+from wdrip.models.reconcile.decision import Act
+from wdrip.models.reconcile.members import Health
+from wdrip.models.reconcile.memory import Attempt, Memory, Outcome, PoolMemory, pool_group
+from wdrip.models.reconcile.step_kind import StepKind
+from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.pools.scale import plan_pool
+
+FIRST, SECOND = (machine(number).model_copy(update={"spec": "old.old"}) for number in (1, 2))
+
+
+def plan(obstacle, health, unavailable=1):
+    """Plan the rollout of two outdated machines, the first of which has that obstacle and health."""
+    at = NOW - timedelta(seconds=1)
+    failure = Attempt(
+        step=StepKind.SHRINK_POOL,
+        subject="i-1",
+        group=pool_group("a"),
+        started=at,
+        finished=at,
+        outcome=Outcome.FAILED,
+    )
+    is_paused = obstacle == "paused"
+    memory = Memory(
+        attempts=(failure,) * {"paused": 0, "in backoff": 1, "out of retries": 3}[obstacle],
+        paused_machines=("i-1",) * is_paused,
+        joined=("i-1", "i-2"),
+        pools={"a": PoolMemory()},
+    )
+    pool = a_pool(2, strategy={"maxSurge": 0, "maxUnavailable": unavailable})
+    observation = seen([pool], [FIRST, SECOND], [ready(FIRST, health, paused=is_paused), ready(SECOND)])
+    return plan_pool(ControlPlane(observation, memory, config(), record(NOW)), pool, PoolObservation(), ZONES)
+
+
+@pytest.mark.parametrize(
+    ("obstacle", "reason"),
+    [
+        ("paused", Reason.NODE_PAUSED),
+        ("in backoff", Reason.DRAIN_BLOCKED),
+        ("out of retries", Reason.NOT_READY),
+    ],
+)
+def test_no_working_machine_is_drained_while_a_broken_one_uses_up_the_limit(obstacle, reason):
+    wait = plan(obstacle, Health.UNHEALTHY)
+    assert not isinstance(wait, Act), wait
+    assert (wait.reason_code, "i-1" in wait.message) == (reason, True)
+
+
+@pytest.mark.parametrize("obstacle", ["paused", "in backoff", "out of retries"])
+@pytest.mark.parametrize(("health", "unavailable"), [(Health.HEALTHY, 1), (Health.UNHEALTHY, 2)])
+def test_the_next_machine_is_drained_within_the_limit(obstacle, health, unavailable):
+    assert plan(obstacle, health, unavailable).target.instance_ids == ("i-2",)

@@ -126,7 +126,8 @@ def _plan_removals(context: PoolContext, max_unavailable: int, reason: str) -> D
     blocked = [machine for machine in unhealthy if machine in unpaired and _is_blocked(context, machine)]
     limit = sum(not _is_blocked(context, old) for old in paired)
     limit += max(0, max_unavailable - len(skipped) - len(blocked))
-    if skipped and max_unavailable and not limit:
+    # A failed removal is reported first, because a wait for a paused Node would hide that stall.
+    if skipped and not (limit or paired or blocked):
         return _wait_for_healing(context, skipped)
     decision = shrink.remove_some(context, [*paired, *unpaired], limit, reason)
     if not isinstance(decision, Act):

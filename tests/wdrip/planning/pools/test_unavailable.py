@@ -19,7 +19,7 @@ from wdrip.planning.pools.scale import plan_pool
 FIRST, SECOND = (machine(number).model_copy(update={"spec": "old.old"}) for number in (1, 2))
 
 
-def plan(obstacle, health, unavailable=1):
+def plan(obstacle, health, unavailable=1, *, second_is_paused_and_broken=False):
     """Plan the rollout of two outdated machines, the first of which has that obstacle and health."""
     at = NOW - timedelta(seconds=1)
     failure = Attempt(
@@ -33,12 +33,13 @@ def plan(obstacle, health, unavailable=1):
     is_paused = obstacle == "paused"
     memory = Memory(
         attempts=(failure,) * {"paused": 0, "in backoff": 1, "out of retries": 3}[obstacle],
-        paused_machines=("i-1",) * is_paused,
+        paused_machines=("i-1",) * is_paused + ("i-2",) * second_is_paused_and_broken,
         joined=("i-1", "i-2"),
         pools={"a": PoolMemory()},
     )
     pool = a_pool(2, strategy={"maxSurge": 0, "maxUnavailable": unavailable})
-    observation = seen([pool], [FIRST, SECOND], [ready(FIRST, health, paused=is_paused), ready(SECOND)])
+    second = ready(SECOND, Health.UNHEALTHY, paused=True) if second_is_paused_and_broken else ready(SECOND)
+    observation = seen([pool], [FIRST, SECOND], [ready(FIRST, health, paused=is_paused), second])
     return plan_pool(ControlPlane(observation, memory, config(), record(NOW)), pool, PoolObservation(), ZONES)
 
 
@@ -60,3 +61,8 @@ def test_no_working_machine_is_drained_while_a_broken_one_uses_up_the_limit(obst
 @pytest.mark.parametrize(("health", "unavailable"), [(Health.HEALTHY, 1), (Health.UNHEALTHY, 2)])
 def test_the_next_machine_is_drained_within_the_limit(obstacle, health, unavailable):
     assert plan(obstacle, health, unavailable).target.instance_ids == ("i-2",)
+
+
+def test_a_paused_broken_machine_does_not_hide_the_failed_removal_of_another():
+    wait = plan("in backoff", Health.UNHEALTHY, second_is_paused_and_broken=True)
+    assert wait.reason_code == Reason.DRAIN_BLOCKED

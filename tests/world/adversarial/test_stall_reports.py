@@ -23,11 +23,11 @@ from tests.world.adversarial.history import (
 )
 from tests.world.adversarial.loop import Mishap
 from tests.world.adversarial.neighbours.history import ListFails, Refuses, SharedStage
-from tests.world.adversarial.neighbours.pods import Workload
+from tests.world.adversarial.neighbours.pods import Need, Workload
 from tests.world.adversarial.neighbours.refusals import Write
 from tests.world.adversarial.reports import MINUTE, exit_code, notifications, run, sell_out
 from tests.world.adversarial.rules import RuleBroken
-from tests.world.adversarial.workloads.history import WorkloadStage
+from tests.world.adversarial.workloads.history import EditsPool, WorkloadStage
 from tests.world.machines import ZONES
 from wdrip.models.reconcile.decision import StepKind, Wait
 
@@ -57,6 +57,35 @@ def test_a_budget_that_did_not_stop_the_removal_of_a_master_is_no_cause_and_no_r
         stage.run(35 * MINUTE)
         (text,) = notifications(stage)
     assert "PodDisruptionBudget" not in text
+
+
+def test_the_remedy_of_a_stopped_rollout_starts_it_again():
+    web = Workload("web", POOL, 1, needs=Need.CACHED_IMAGE)
+    with WorkloadStage(1, 1, workloads=(web,)) as stage:
+        stage.happen([EditsPool(0)])
+        stage.run(45 * MINUTE)
+        (text,) = notifications(stage)
+        assert "ImagePullBackOff" in text
+        assert "change spec.id" in text
+        stage.cluster.deploy(Workload("web", POOL, 1))
+        stage.run(20 * MINUTE)
+        assert stage.outdated()
+        stage.patch_pool({"id": "again"})
+        stage.run(20 * MINUTE)
+        assert not stage.outdated()
+        assert exit_code(stage) == 0
+
+
+def test_relaxing_the_budget_that_a_stall_names_ends_the_stall():
+    with WorkloadStage(1, 2, workloads=(Workload("web", POOL, 2, max_unavailable=0),)) as stage:
+        stage.happen([Workers(0, 1)])
+        stage.run(70 * MINUTE)
+        shortfall = stage.loop.read_facts().memory.shortfalls["nodepool/a"]
+        assert "relax the PodDisruptionBudget default/web" in shortfall.remedy
+        stage.cluster.deploy(Workload("web", POOL, 2, max_unavailable=1))
+        stage.run(60 * MINUTE, until=lambda: exit_code(stage) == 0)
+        assert len(stage.sound(POOL)) == 1
+        stage.require_pods(5 * MINUTE)
 
 
 def test_a_failure_of_the_masters_does_not_hide_why_other_work_has_stalled(monkeypatch):

@@ -34,17 +34,15 @@ _VAGUE_REASONS = (
 )
 """These waits say what happens next. The last failure, if there is one, says better why nothing helps."""
 
-_AFTER_FAILURE = (
-    Reason.STEP_FAILED,
-    Reason.LAUNCH_FAILED,
-    Reason.QUOTA_EXCEEDED,
-    Reason.DRAIN_BLOCKED,
-    Reason.ROLLOUT_STOPPED,
-    Reason.DISK_ZONE_MISSING,
-)
-"""These waits result from a failed step. Other specific waits have nothing to do with an earlier failure."""
-
 _LAUNCHES = (StepKind.GROW_POOLS, StepKind.LAUNCH_MASTER)
+
+_FAILED_STEPS: Mapping[str, tuple[StepKind, ...]] = {
+    Reason.LAUNCH_FAILED: _LAUNCHES,
+    Reason.QUOTA_EXCEEDED: _LAUNCHES,
+    Reason.DISK_ZONE_MISSING: _LAUNCHES,
+    Reason.DRAIN_BLOCKED: (StepKind.SHRINK_POOL,),
+}
+"""The steps whose failures cause these waits. For other specific waits, the last failure may be unrelated."""
 
 
 @dataclass(frozen=True)
@@ -150,10 +148,11 @@ def _explain(plane: ControlPlane, gap: Gap, since: datetime) -> tuple[str, str]:
 def _find_last_failure(memory: Memory, gap: Gap, since: datetime) -> Attempt | None:
     """Return the last failure that can explain the stall."""
     subject, decision, masters = gap.subject, gap.decision, memory.shortfalls.get(MASTER_SET)
-    if isinstance(decision, Wait) and decision.reason_code not in (*_VAGUE_REASONS, *_AFTER_FAILURE):
-        return None
+    reason = decision.reason_code if isinstance(decision, Wait) else Reason.WAITING
 
     def concerns_subject(attempt: Attempt) -> bool:
+        if reason not in _VAGUE_REASONS and attempt.step not in _FAILED_STEPS.get(reason, ()):
+            return False
         if subject.startswith(NODE_POOL):
             return attempt.group == pool_group(subject.removeprefix(NODE_POOL))
         if subject == CLUSTER and masters is not None and masters.since <= attempt.finished:
@@ -168,6 +167,9 @@ def _find_last_failure(memory: Memory, gap: Gap, since: datetime) -> Attempt | N
 def _describe_cause(gap: Gap, failure: Attempt | None) -> str:
     decision = gap.decision
     if isinstance(decision, Wait) and (failure is None or decision.reason_code not in _VAGUE_REASONS):
+        # The wait may be about another machine than the one whose budget the remedy names.
+        if failure is not None and failure.blocked_by:
+            return failure.describe_failure(f"{failure.subject} stays: ")
         return decision.message
     if failure is not None:
         return failure.describe_failure(f"{failure.step.value} failed: ")
@@ -182,6 +184,8 @@ def _advise(cluster: str, gap: Gap, failure: Attempt | None) -> str:
     """Return what a user can do. A reason without a remedy of its own gets the way to find one."""
     decision, pool = gap.decision, gap.subject.removeprefix(NODE_POOL)
     reason = decision.reason_code if isinstance(decision, Wait) else ""
+    if reason == Reason.ROLLOUT_STOPPED and gap.subject.startswith(NODE_POOL):
+        return f"correct the spec in NodePool {pool}, or remove this cause and change spec.id to try again"
     if reason == Reason.QUOTA_EXCEEDED or (failure is not None and failure.over_quota):
         return "request more quota in the Quota Center, or release resources"
     # The subject of a failed launch is an instance id only if the cloud provided a machine.

@@ -96,6 +96,8 @@ class Scripts:
         if not self._wait(300, lambda: cluster.leading_master() is not None):
             # Nobody signs the kubelet's certificate.
             return _failed_join("kubelet-start: timed out waiting for the condition")
+        if host.id not in cluster.hosts:
+            return _failed_join("the machine is gone")
         resumed = not host.blank and name in cluster.nodes
         host.blank, cluster.registrations[host.id] = False, registration
         cluster.add_node(host.id)
@@ -318,9 +320,11 @@ class Ecs:
         if not self.assistant_ready(instance_id):
             raise TemporaryError(f"the Cloud Assistant of {instance_id} does not answer")
         code, log = self._scripts.run(self._cluster.hosts[instance_id], name, script)
-        self._results.append(
-            CommandResult(instance_id, "Failed" if code else "Success", code, log, 0, "", "")
-        )
+        if instance_id in self._cluster.hosts:
+            result = CommandResult(instance_id, "Failed" if code else "Success", code, log, 0, "", "")
+        else:
+            result = CommandResult(instance_id, "Failed", None, "", 0, "InstanceReleased", "")
+        self._results.append(result)
         return str(len(self._results) - 1)
 
     def command_result(self, invocation: str, _instance_id: str) -> CommandResult:

@@ -16,6 +16,7 @@ from kubernetes.client import ApiException
 
 from tests.world.adversarial.history import POOL, Breaks, Masters, NodeDeleted, Part, Released, Stops, Workers
 from tests.world.adversarial.neighbours.api import ApiServer
+from tests.world.adversarial.neighbours.cloud import Scripts
 from tests.world.adversarial.neighbours.history import (
     AUTOSCALED,
     ControllersGone,
@@ -461,3 +462,18 @@ def test_a_replaced_master_that_may_still_work_stays_until_its_lease_can_be_read
     assert len(stage.cluster.masters()) == 2
     assert any("leases" in action.message for action in stage.loop.memory.actions_needed)
     stage.play(())
+
+
+def test_a_machine_that_is_released_during_its_join_is_replaced(start, monkeypatch):
+    stage, join, released = start(1, 1), Scripts._join, []
+
+    def release_first(scripts, host, registration):
+        if not released:
+            released.append(host)
+            stage.later(1, lambda: stage.cluster.hosts.pop(host.id))
+        return join(scripts, host, registration)
+
+    monkeypatch.setattr(Scripts, "_join", release_first)
+    stage.play([Workers(0, 2)])
+    assert released[0].node_name not in stage.cluster.nodes
+    assert len(stage.sound(POOL)) == 2

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from enum import StrEnum
 from typing import Any, cast
+from uuid import uuid4
 
 from activities.observation.load import check_loads
 from tests.world.cluster import ApiAnswer, SimulatedCluster
@@ -235,11 +236,13 @@ class HostileBucket:
     objects: dict[str, bytes] = field(default_factory=dict)
     writes: int = 0
     workers: int = 0
+    _id: str = field(default_factory=lambda: uuid4().hex)
+    """Not `id(self)`, which Python reuses: a history would find an earlier one's documents in the cache."""
 
     @property
     def name(self) -> str:
         """Differs for each worker, because it is the key of this process's cache."""
-        return f"simulated-{id(self)}-{self.workers}"
+        return f"simulated-{self._id}-{self.workers}"
 
     def read(self, key: str, known: str = "") -> ObjectContent:
         """See `Bucket`."""

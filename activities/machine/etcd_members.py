@@ -2,6 +2,7 @@
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from datetime import datetime
 from functools import partial
 
 from activities.machine.run_command import query_machine, run_operation
@@ -160,7 +161,13 @@ def query_masters(
         machine for machine in machines if machine.role == names.ROLE_MASTER and machine.status == "Running"
     ]
     slow = overload.overloaded
-    masters = sorted(running, key=lambda one: (one.instance_id in slow, one.created, one.instance_id))
+
+    def order(machine: MachineState) -> tuple[bool, bool, datetime, str]:
+        # ECS reports the creation time only to the minute, so a joining master may look as old as the others.
+        instance_id = machine.instance_id
+        return instance_id in slow, instance_id not in joined, machine.created, instance_id
+
+    masters = sorted(running, key=order)
     answers = _MasterAnswers(ecs, masters, slow)
     askable = [machine for machine in masters if not (overload.are_spared and machine.instance_id in slow)]
     first = askable if at_once else askable[:1]

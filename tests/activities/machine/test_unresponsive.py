@@ -173,6 +173,12 @@ def test_only_the_oldest_master_is_queried_if_it_reports_a_quorum(scripted: Scri
     assert found.machines == ("i-m1",)
 
 
+def test_a_joining_master_is_not_asked_first_even_if_it_looks_oldest(
+    scripted: ScriptedCloud, run: Run
+) -> None:
+    assert query(scripted, run, 2, joined=("i-m2",)).machines == ("i-m2",)
+
+
 def test_hung_masters_are_not_listed_as_responding(scripted: ScriptedCloud, run: Run) -> None:
     scripted.machines.hung = {f"i-m{number}" for number in range(1, 8)}
     assert query(scripted, run, 7) == MasterReports(None, ())

@@ -11,7 +11,7 @@ from uuid import uuid4
 from temporalio import activity
 
 from activities.store.logs import store_log
-from activities.support.waiting import FIRST_INTERVAL, Pending, check_deadline, pause, wait_for
+from activities.support.waiting import Pending, check_deadline, pause, quick_interval, wait_for
 from wdrip.clients.ecs import EcsClient
 from wdrip.clients.ecs_assistant import CommandResult
 from wdrip.clients.errors import CredentialsError, ForbiddenError, QuotaExceededError, ThrottledError
@@ -165,7 +165,7 @@ def query_machine(ecs: EcsClient, instance_id: str, operation: NodeOperation, se
             started = started or (result is not None and result.started)
             if result is not None and result.finished:
                 return QueryResult(started, result.output if result.exit_code == 0 else None)
-            pause(FIRST_INTERVAL)
+            pause(quick_interval(monotonic() - now))
     except (QuotaExceededError, ThrottledError, ForbiddenError, CredentialsError, InvalidInput) as error:
         return QueryResult(started, refused=str(error))
     except WdripError:

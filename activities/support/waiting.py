@@ -11,6 +11,8 @@ from temporalio.exceptions import CancelledError
 from wdrip.errors import PermanentError
 
 FIRST_INTERVAL = 0.3
+SHORT_INTERVAL = 0.1
+"""The first pause, from which the pauses grow to FIRST_INTERVAL within a second. Most commands are quick."""
 MAX_INTERVAL = 5.0
 SHARE_OF_ELAPSED = 0.05
 """The pause between probes is a twentieth of the time already waited. A quick change is noticed at once, and
@@ -66,7 +68,12 @@ def wait_for(what: str, probe: Callable[[], Result | Pending], remedy: str) -> R
         check_deadline(what, result.seen, remedy)
         activity.heartbeat(WaitHeartbeat(waiting_for=what, since=since, until=deadline(), seen=result.seen))
         elapsed = (datetime.now(UTC) - since).total_seconds()
-        pause(min(MAX_INTERVAL, max(FIRST_INTERVAL, elapsed * SHARE_OF_ELAPSED)))
+        pause(min(MAX_INTERVAL, max(quick_interval(elapsed), elapsed * SHARE_OF_ELAPSED)))
+
+
+def quick_interval(elapsed: float) -> float:
+    """Return the pause before the next probe of a short wait that has lasted for `elapsed` seconds."""
+    return min(FIRST_INTERVAL, SHORT_INTERVAL + elapsed / 5)
 
 
 def pause(seconds: float) -> None:

@@ -126,3 +126,9 @@ def test_worker_node_installs_its_part_or_the_whole_package_without_etcd(machine
     assert len(machine.path("/run/imported").read_text().splitlines()) == 3
     assert "installed: " in log
     assert "etcd" not in log
+
+
+def test_the_package_is_unpacked_on_an_image_without_perl(machine: Sandbox) -> None:
+    machine.program("perl", "#!/bin/bash\nexit 2\n")
+    install(machine, TODAY, "tmpfs", container=True)
+    assert "after.tar 10000000" in machine.path("/run/imported").read_text().splitlines()

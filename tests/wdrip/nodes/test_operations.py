@@ -165,6 +165,17 @@ def test_secrets_arrive_whole_and_root_only(sandbox: Sandbox, certificate: str) 
     assert sandbox.path(secret_files.ETCD_CA_FILE).read_text() == etcd_ca
 
 
+def test_only_the_secrets_that_differ_are_written_again(sandbox: Sandbox, certificate: str) -> None:
+    same, other = "etc/etcd/pki/ca.crt", "etc/wdrip/backup.key"
+    inodes = []
+    for key in (b"old", b"new"):
+        assert sandbox.launch(sent(sandbox, tar_of({same: b"ca", other: key}), certificate)).code == 0
+        inodes.append(sandbox.path(f"/{same}").stat().st_ino)
+    assert inodes[0] == inodes[1]
+    assert sandbox.path(f"/{other}").read_bytes() == b"new"
+    assert not list(sandbox.path("/etc").rglob("*.new"))
+
+
 def test_no_secret_is_left_in_transit_or_in_the_log(sandbox: Sandbox, certificate: str) -> None:
     bundle = SecretsBundle.new("abcdef.0123456789abcdef")
     result = sandbox.launch(sent(sandbox, worker_archive(bundle, NODE, "192.168.0.77"), certificate))

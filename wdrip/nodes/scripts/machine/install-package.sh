@@ -17,6 +17,18 @@ install_files() {
     say "$1: $(find "$files/$1" -mindepth 1 -maxdepth 1 | wc -l) files are in $2"
 }
 
+# extract_package OPTION...: a worker node's archive is not compressed. For the others, Perl's zlib needs a third less
+# time than gzip, but not every image has it.
+extract_package() {
+    if [[ $(head -c2 "$archive") == $'\x1f\x8b' ]] && perl -MCompress::Raw::Zlib -e1 2>/dev/null; then
+        perl -MCompress::Raw::Zlib -e '$z = Compress::Raw::Zlib::Inflate->new(WindowBits => WANT_GZIP, Bufsize => 1 << 20);
+            while (read STDIN, $in, 1 << 16) { $status = $z->inflate($in, $out); print $out }
+            exit($status != Z_STREAM_END)' <"$archive" | tar --extract --file - "$@"
+    else
+        tar --extract --file "$archive" "$@"
+    fi
+}
+
 # Prints each image's file as soon as it is unpacked. In a package, the binaries come before the images.
 unpack_package() {
     local left_out=() name before=''
@@ -24,10 +36,9 @@ unpack_package() {
         left_out=(--exclude=images/kube-{apiserver,controller-manager,scheduler}.tar --exclude=bin/etcd{,ctl,utl})
     rm -rf "$files"
     mkdir -p "$files"
-    # tar names a file when it begins to write it. It detects gzip, which a worker node's archive does not use.
+    # tar names a file when it begins to write it.
     {
-        tar --extract --verbose --file "$archive" --directory "$files" --no-same-owner \
-            ${left_out[@]+"${left_out[@]}"}
+        extract_package --verbose --directory "$files" --no-same-owner ${left_out[@]+"${left_out[@]}"}
         echo
     } | while read -r name; do
         [[ $before != images/kube-proxy.tar ]] || ln "$files/$before" "$proxy"

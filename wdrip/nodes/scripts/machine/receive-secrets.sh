@@ -22,15 +22,23 @@ others=$(cd "$work/files" && find . ! -type d ! \( -type f \( -path './etc/kuber
     -o -path './etc/wdrip/rehearsal/*' -o -path './var/lib/kubelet/pki/kubelet.*' \) \) -print)
 [[ -z $others ]] || fail "$SECRETS_CORRUPTED" "secrets rejected: unexpected members: ${others//$'\n'/ }"
 
-count=0
-while IFS= read -r file; do
-    write_file "/$file" 600 <"$work/files/$file" >/dev/null
-    count=$((count + 1))
-done < <(cd "$work/files" && find . -type f -printf '%P\n')
-
+cd "$work/files" || exit
+count=$(find . -type f | wc -l)
 # The API server trusts etcd's CA; its pod sees /etc/kubernetes/pki only.
-if [[ -f /etc/etcd/pki/ca.crt ]]; then
-    write_file /etc/kubernetes/pki/etcd/ca.crt 600 </etc/etcd/pki/ca.crt >/dev/null
-fi
+etcd_ca=etc/etcd/pki/ca.crt
+[[ -f $etcd_ca ]] || etcd_ca=/$etcd_ca
+[[ ! -f $etcd_ca ]] || install -D "$etcd_ca" etc/kubernetes/pki/etcd/ca.crt
+
+# Like write_file, but with one sync for all files: each sync is slow while container images are being imported.
+changed=()
+while IFS= read -r file; do
+    ! cmp -s "$file" "/$file" || continue
+    [[ -d /${file%/*} ]] || mkdir -p "/${file%/*}"
+    install --mode=600 "$file" "/$file.new"
+    changed+=("/$file.new")
+done < <(find . -type f -printf '%P\n')
+sync_paths ${changed[@]+"${changed[@]}"}
+# The launcher syncs the directories.
+for file in ${changed[@]+"${changed[@]}"}; do mv -f "$file" "${file%.new}"; done
 rm -rf "$work"
 say "$count files are in place"

@@ -158,11 +158,16 @@ class StallJudge:
         failed_at = (sound_at[host] for host, is_sound in hosts if not is_sound and host in sound_at)
         return sum(now - at < DETECTION for at in failed_at) if has_gained else 0
 
+    def _api_answers(self) -> bool:
+        """Whether an API server serves, and does not refuse wdrip's requests."""
+        cluster = self.judge().cluster
+        return cluster.serves() and cluster.lies.get(Source.API, (None, 0))[0] is not Lie.LOSES
+
     def _hides_distance(self, group: str) -> bool:
         cluster = self.judge().cluster
         # The members of etcd are read through Cloud Assistant.
         is_lost = all(cluster.loses(Source.ASSISTANT, host.id) for host in cluster.masters())
-        shows_masters = cluster.serves() and not (is_lost or cluster.is_silent(Source.ASSISTANT))
+        shows_masters = self._api_answers() and not (is_lost or cluster.is_silent(Source.ASSISTANT))
         return self.hides_pools() or not (group or shows_masters)
 
     def _list_declared(self) -> dict[str, tuple[int, object]]:
@@ -226,7 +231,7 @@ class StallJudge:
         judge = self.judge()
         now = judge.cluster.now()
         is_down = judge.cluster.lies.get(Source.API, (None, 0))[0] in (Lie.SILENT, Lie.LOSES)
-        if judge.cluster.serves() and not (is_blind or is_down):
+        if self._api_answers() and not is_blind:
             self._paused_masters = {one.id for one in judge.cluster.masters() if judge.cluster.is_paused(one)}
         self.events += self.alerts.announce_due(now)
         self._forbid_false_stalls()
@@ -294,8 +299,7 @@ class StallJudge:
     def _is_hidden(self, group: str) -> bool:
         """Whether wdrip cannot read the pool, or cannot confirm that a machine is gone."""
         cluster = self.judge().cluster
-        is_refused = cluster.lies.get(Source.API, (None, 0))[0] is Lie.LOSES
-        if group and (is_refused or not cluster.serves() or self.hides_demand(group)):
+        if group and (not self._api_answers() or self.hides_demand(group)):
             return True
         by_id = cluster.frozen[Source.IDS].found if Source.IDS in cluster.frozen else ()
         listed = (*cluster.frozen.get(Source.TAGS, ()), *by_id)

@@ -161,6 +161,11 @@ def test_a_node_that_is_lost_while_a_refusing_api_server_waits_for_a_paused_mast
     play(3, 1, 0, [(Rotates(0), [NodeDeleted(0, 0), refusal])])
 
 
+def test_a_repair_is_progress_if_a_refusing_api_server_hid_that_the_masters_were_once_as_close():
+    refusal = Fails(0, Source.API, Lie.LOSES, 1, 2500)
+    play(3, 1, None, [(Rotates(0), [Hangs(0, 0), refusal]), (Rotates(150), [NodeDeleted(0, 1)])])
+
+
 def test_the_rules_notice_a_planner_that_forgets_the_workers(monkeypatch) -> None:
     monkeypatch.setattr(machines._Machines, "workers", [])
     with pytest.raises(RuleBroken, match="behind"):

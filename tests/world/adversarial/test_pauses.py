@@ -174,6 +174,23 @@ def test_annotation_of_the_only_master_holds_while_its_api_server_is_down():
     assert stage.loop.decision.reason_code == Reason.NODE_PAUSED
 
 
+@pytest.mark.parametrize("is_omitted_first", [False, True])
+def test_annotation_holds_if_ecs_omits_the_machine_while_the_api_server_is_down(is_omitted_first):
+    stage = Stage(3, 0)
+    paused, other, _ = stage.cluster.masters()
+    annotate(stage, paused)
+    stage.loop.turn()
+    stage.cluster.unseen.add(paused.id)
+    if is_omitted_first:
+        stage.loop.turn()
+    paused.status, other.hung = "Stopped", True
+    stage.loop.turn()
+    stage.cluster.unseen.clear()
+    run_for(stage, 600)
+    assert paused.status == "Stopped"
+    assert stage.loop.read_facts().memory.paused_machines == (paused.id,)
+
+
 @pytest.mark.parametrize("which", range(3))
 def test_scaling_down_removes_other_machines_than_paused_ones(which):
     stage = Stage(3, 3)

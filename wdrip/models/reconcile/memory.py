@@ -333,6 +333,8 @@ class Memory(WorkflowState):
     """The cluster's pause at the last pass."""
     paused_machines: tuple[str, ...] = ()
     """Instance ids of the machines whose Nodes were last seen with `names.ANNOTATION_PAUSED`."""
+    paused_unlisted: tuple[str, ...] = Field((), exclude_if=lambda unlisted: not unlisted)
+    """The same for the machines that ECS omits. They may be replaced, but are paused again if they return."""
     held: tuple[str, ...] = Field((), exclude_if=lambda held: not held)
     """Instance ids of the broken worker nodes that stay because of their local volumes, oldest hold first."""
     lost_volumes: tuple[str, ...] = Field((), exclude_if=lambda lost: not lost)

@@ -55,6 +55,7 @@ def record_pauses(memory: Memory, observation: ClusterObservation, pause: Pause 
         update={
             "pause": pause,
             "paused_machines": machines,
+            "paused_unlisted": _find_paused_unlisted(memory, observation),
             "resumed": recent | dict.fromkeys(sorted(resumed_now), at),
             "first_seen": _restart_timers(memory, resumed_now, at),
         }
@@ -88,7 +89,7 @@ def _find_paused_machines(memory: Memory, observation: ClusterObservation) -> tu
 
     def is_paused(instance_id: str, node_name: str) -> bool:
         if observation.nodes is None:
-            return instance_id in memory.paused_machines
+            return instance_id in (*memory.paused_machines, *memory.paused_unlisted)
         return node_name in nodes and nodes[node_name].paused
 
     return tuple(
@@ -98,6 +99,16 @@ def _find_paused_machines(memory: Memory, observation: ClusterObservation) -> tu
             if is_paused(machine.instance_id, machine.node_name)
         )
     )
+
+
+def _find_paused_unlisted(memory: Memory, observation: ClusterObservation) -> tuple[str, ...]:
+    """Return the known machines that ECS does not list, and whose Nodes were paused when last read."""
+    if observation.nodes is None:
+        paused = {*memory.paused_machines, *memory.paused_unlisted}
+    else:
+        paused = {instance_of(node.name) for node in observation.nodes if node.paused}
+    unlisted = memory.machines.keys() - {machine.instance_id for machine in observation.machines}
+    return tuple(sorted(paused & unlisted))
 
 
 def hold_if_paused(memory: Memory, decision: _Decision) -> _Decision | Wait:

@@ -257,7 +257,7 @@ class Paused(Event):
     def happen(self, stage: "Stage") -> None:
         now = stage.cluster.now()
         stage.loop.judge.paused_until = until = now + timedelta(seconds=self.lasts)
-        stage.loop.begin_pause(Pause(since=now, until=until))
+        stage.loop.set_pause(Pause(since=now, until=until))
         # The history lasts until then.
         stage.later(self.lasts, lambda: None)
 
@@ -282,7 +282,9 @@ class Resumed(Event):
     """`wdrip resume`."""
 
     def happen(self, stage: "Stage") -> None:
-        stage.loop.pause = stage.loop.judge.paused_until = None
+        stage.loop.judge.paused_until = None
+        if stage.loop.pause is not None:
+            stage.loop.set_pause(None)
 
 
 @dataclass(frozen=True)

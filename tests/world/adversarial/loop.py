@@ -174,9 +174,11 @@ class Loop:
         """Whether the cluster's record has a change, whose stages decide which machines are outdated."""
         return self._record.change is not None
 
-    def begin_pause(self, pause: Pause) -> None:
-        """Pause the cluster, and write that to the record at once if possible, as the workflow does."""
-        self.pause = pause
+    def set_pause(self, pause: Pause | None) -> None:
+        """Begin or end a pause, and write that to the record at once if possible, as the workflow does."""
+        self.pause, saved = pause, self.stalls.saved_pause
+        if saved is not None and (pause is None or pause.until < saved.until):
+            self.stalls.saved_pause = None
         if Source.BUCKET not in self._cluster.lies:
             self._record = self._record.model_copy(update={"pause": pause})
             self._save_record()

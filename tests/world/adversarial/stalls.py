@@ -75,7 +75,7 @@ class StallJudge:
     list_refused: Callable[[], Collection[str]] = tuple
     """Returns the pools whose spec wdrip refuses."""
     saved_pause: Pause | None = None
-    """The last pause that the workflow could write to the record."""
+    """The last pause that the workflow could write to the record, unless a user has shortened it."""
     alerts: Alerts = field(default_factory=Alerts)
     """As the workflow keeps them."""
     events: list[Event] = field(default_factory=list)

@@ -108,6 +108,15 @@ def test_a_pause_that_begins_during_a_step_is_no_stall():
     assert seen == [(3, [])]
 
 
+def test_a_stall_is_announced_within_the_time_of_a_pause_that_a_user_has_ended():
+    stage = sell_out(Stage(1, 0))
+    Paused(0, 7200).happen(stage)
+    Resumed(0).happen(stage)
+    run(stage, 35)
+    assert exit_code(stage) == 1
+    assert any("has stalled" in text for text in notifications(stage))
+
+
 def test_a_pause_that_ends_during_a_step_no_longer_stops_the_time_of_a_stall():
     stage, seen = sell_out(Stage(1, 0)), []
     run(stage, 35)

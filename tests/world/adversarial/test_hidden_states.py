@@ -51,6 +51,14 @@ def test_a_pool_stalls_while_ecs_lists_its_deleted_machine():
     assert announced(stage) == [("Stalled", "nodepool/a")]
 
 
+def test_a_stall_does_not_end_because_ecs_confirms_again_that_a_machine_is_gone():
+    stage = Stage(1, 2)
+    stage.play([Released(0, 1), Fails(60, Source.IDS, Lie.SILENT, 1, 2500), PoolDeleted(0)])
+    (ended,) = [one for one in stage.loop.stalls.events if one.reason == "Stalled" and one.resolved]
+    last_removal = [line for line in stage.loop.judge.log if "ShrinkPool" in line][-1]
+    assert f"{ended.at:%H:%M:%S}" >= last_removal.split()[0]
+
+
 def test_masters_stall_while_the_api_server_hides_their_state():
     stage = Stage(1, 0)
     stage.play([Masters(0, 3), Fails(0, Source.API, Lie.SILENT, 1, 2500), Hangs(20, 0), Loops(1500, 0, 17)])

@@ -13,7 +13,14 @@ from wdrip.models.api.conditions import NEEDS_USER, Reason
 from wdrip.models.api.node_pool import Strategy
 from wdrip.models.base.refusal import describe_failure
 from wdrip.models.change.change import StageKind
-from wdrip.models.observation.cluster import ApiRead, MachineState, NodePoolState, NodeState, Observed
+from wdrip.models.observation.cluster import (
+    ApiRead,
+    Discovery,
+    MachineState,
+    NodePoolState,
+    NodeState,
+    Observed,
+)
 from wdrip.models.observation.workload import NodeCapacity, PoolObservation, ScalingDecision
 from wdrip.models.reconcile.decision import Decision, Settled, Wait, first_of
 from wdrip.models.reconcile.memory import Outcome, PoolMemory, pool_group
@@ -194,7 +201,8 @@ def _measure_masters(plane: ControlPlane, decision: Decision) -> Gap:
         return Gap(MASTER_SET, decision, is_measured=False)
     change = plane.record.change if plane.record else None
     is_changing = change is not None and change.is_active
-    outdated = {master.id for master in plane.masters if is_changing and master.id in plane.outdated.ids}
+    existing = {master.id for master in plane.masters} - _find_gone(plane)
+    outdated = {master for master in existing if is_changing and master in plane.outdated.ids}
     leaving = outdated | _find_terminating(plane).keys()
     good = [master.machine for master in plane.healthy_masters if master.id not in leaving]
     has_maintenance = bool(find_near(plane.memory, {master.id for master in plane.masters}, plane.at))
@@ -205,10 +213,24 @@ def _measure_masters(plane: ControlPlane, decision: Decision) -> Gap:
         size=size,
         spec=change.position if change is not None and is_changing else "",
         good=len(good),
-        staying=len(plane.masters) - len(outdated),
+        staying=len(existing - outdated),
         leftover=len(outdated),
         replaced=_find_last_replacement(plane, good) if is_replacing else None,
     )
+
+
+def _find_gone(plane: ControlPlane) -> set[str]:
+    """Return the machines that were seen to be gone, and count again only because their lookup fails.
+
+    Their second disappearance is no progress.
+    """
+    return {
+        machine.instance_id
+        for machine in plane.observation.machines
+        if machine.discovery is Discovery.UNCLEAR
+        and machine.node_name not in plane.nodes
+        and plane.memory.last(machine.instance_id, StepKind.DELETE_NODE)
+    }
 
 
 def _decide_masters(plane: ControlPlane, plan: Plan) -> Decision:
@@ -295,7 +317,8 @@ class _Pool:
                 if held := [one for one in machines.active if one.instance_id in plane.memory.held]:
                     message += f", and only {MAX_HELD} held ones get a replacement: {plane.why_held(held[0])}"
                 decision = Wait(message=message)
-        outdated = self._list_outdated()
+        gone = _find_gone(plane)
+        outdated = self._list_outdated() - gone
         stage = plane.record.change.position if plane.record and plane.record.change else ""
         needs_user = isinstance(decision, Wait) and decision.reason_code in NEEDS_USER
         is_up_to_date = outdated <= set(plane.memory.held)
@@ -307,7 +330,7 @@ class _Pool:
             size=size,
             spec=f"{pool.spec_digest} {stage}".strip(),
             good=sum(machine.instance_id not in outdated for machine in working),
-            staying=sum(machine.instance_id not in outdated for machine in active),
+            staying=len({machine.instance_id for machine in active} - outdated - gone),
             leftover=len(outdated),
             vacated=self._count_vacated(size),
             replaced=_find_last_replacement(plane, working) if is_replacing else None,

@@ -61,7 +61,8 @@ def drain_working_master(
             break
         _require_copies(api, node, claims)
         expected = record_ready_counts(api, node, plan.ready)
-        is_safe = partial(check_last_replicas, api, {*plan.ready, *plan.delayed}, [node], plan.keep)
+        guarded = {*plan.ready, *plan.delayed, *plan.unready}
+        is_safe = partial(check_last_replicas, api, guarded, [node], plan.keep)
         result = drain(api, node, policy, None, plan.keep, is_safe)
         if result.outcome is DrainOutcome.IN_PROGRESS:
             plan = replace(plan, blocker=f"a workload has no Ready replica outside the Node {node}")

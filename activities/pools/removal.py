@@ -220,8 +220,7 @@ class _Removal:
 
     def _spares_last_replicas(self) -> bool:
         """True if draining the batch now would spare each workload's last Ready replica."""
-        evicted = self.batch.evicted
-        return not evicted or check_last_replicas(self.api, evicted.ready, evicted.nodes, self.batch.keep)
+        return check_last_replicas(self.api, self.batch.guarded, self.batch.drained, self.batch.keep)
 
     def _may_evict(self) -> bool:
         """Like `_spares_last_replicas`, but a Node with a last replica also returns to the load balancers."""

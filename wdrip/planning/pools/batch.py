@@ -47,6 +47,10 @@ class Batch:
     """The blocked Nodes that wait for a replica which is still starting."""
     needs_copies: bool = False
     """True if a replica's local volume may be deleted only while the other replicas are Ready."""
+    drained: tuple[str, ...] = ()
+    """The names of the Nodes that are drained."""
+    guarded: frozenset[str] = frozenset()
+    """The workloads whose last Ready replica must not end during the drain."""
 
 
 def plan_batch(
@@ -91,6 +95,8 @@ def plan_batch(
         evicted=evicted,
         starting=frozenset(name for name, why in blocked.items() if why.lacks_replicas in starting),
         needs_copies=policy.delete_local_volumes or not loss_accepted,
+        drained=tuple(chosen),
+        guarded=chosen_plan.unready.union(evicted.ready if evicted else ()),
     )
 
 

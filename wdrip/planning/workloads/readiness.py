@@ -36,6 +36,8 @@ class EvictionPlan:
     """True if the evicted pods may not run again until the machines are deleted."""
     delayed: frozenset[str] = frozenset()
     """The workloads that cannot be Ready again while the drained Nodes exist."""
+    unready: frozenset[str] = frozenset()
+    """The workloads whose evicted pods are not Ready. One may become the last Ready replica meanwhile."""
 
 
 def plan_evictions(
@@ -85,12 +87,29 @@ def plan_evictions(
         entry.pod for entry in while_cordoned.stranded if entry.pod.full_name not in unprotected
     ]
     delayed = frozenset(pod.workload for pod in (*losing_data, *waits_for_room))
-    plan = EvictionPlan(ready=required_ready, after_deletion=bool(coming or delayed), delayed=delayed - {""})
+    plan = EvictionPlan(
+        ready=required_ready,
+        after_deletion=bool(coming or delayed),
+        delayed=delayed - {""},
+        unready=_find_unready_workloads(cost.evicted, ready_nodes, unprotected),
+    )
     last_replicas = {pod.workload: pod for pod in cost.last_replicas if pod.full_name not in unprotected}
     if not last_replicas:
         return plan
     movable = _select_movable(protected, while_cordoned, resumed=resumed)
     return _spare_last_replicas(plan, last_replicas, cost.evicted, protected, movable)
+
+
+def _find_unready_workloads(
+    evicted: Sequence[PodState], ready_nodes: Collection[str], unprotected: Collection[str]
+) -> frozenset[str]:
+    """Return the workloads whose evicted pods are all meant to run elsewhere, but none is Ready now."""
+    others = {
+        pod.workload
+        for pod in evicted
+        if is_serving(pod, ready_nodes) or not must_move(pod) or pod.full_name in unprotected
+    }
+    return frozenset(pod.workload for pod in evicted) - others - {""}
 
 
 def _spare_last_replicas(

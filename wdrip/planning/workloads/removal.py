@@ -19,7 +19,7 @@ from wdrip.planning.workloads.volumes import VolumeLocations
 
 @dataclass(frozen=True)
 class StrandedPod:
-    """A Ready pod whose replacement would fit on no Node."""
+    """A pod whose replacement would fit on no Node."""
 
     pod: PodState
     reason: str
@@ -93,11 +93,11 @@ def assess_removal(
     recreated = [
         pod.model_copy(update={"volumes": ()}) if pod.full_name in volume_users else pod for pod in moving
     ]
-    # A pod that is restarting can become Ready again only in the zone of its disk.
+    # A pod that is restarting needs room too, or it would never become Ready again.
     recreated += [
         pod
         for pod in evicted
-        if pod.volumes and pod.node in ready_nodes and must_move(pod)
+        if pod.node in ready_nodes and must_move(pod)
         if not is_serving(pod, ready_nodes) and pod.full_name not in volume_users
     ]
     unplaced = _find_stranded(recreated, [*staying, *coming], on_node, replacements) if recreated else ()

@@ -376,6 +376,32 @@ def test_a_drain_spares_a_replica_that_becomes_the_last_ready_one_while_its_evic
     assert EXCLUDED not in cluster.nodes[last.node].labels
 
 
+def test_a_drain_that_times_out_spares_a_last_replica_that_became_ready_during_it(start):
+    stage = start(1, Workload("web", POOL, 2, max_unavailable=1))
+    cluster = stage.cluster
+    (host,) = cluster.workers(POOL)
+    pods = cluster.serving("web")
+    for pod in pods:
+        pod.fails_probe = True
+    stage.happen([SetsDrain(0, "onTimeout", "Delete"), EditsPool(0)])
+    stage.run(10 * MINUTE, until=lambda: len(cluster.workers(POOL)) == 2)
+    stage.later(5 * 60, lambda: setattr(pods[0], "fails_probe", False))
+    stage.run(20 * MINUTE, until=lambda: "ShrinkPool" in "".join(stage.judge.log))
+    assert host in cluster.workers(POOL)
+    assert cluster.serving("web") == [pods[0]]
+
+
+def test_a_rollout_keeps_the_only_machine_on_which_a_restarting_pod_fits(start):
+    stage = start(1, Workload("large", POOL, 1, millicores=2500))
+    (pod,) = stage.cluster.serving("large")
+    pod.fails_probe = True
+    stage.happen([EditsPool(0, cpu=2)])
+    stage.run(HOUR)
+    pod.fails_probe = False
+    stage.run(5 * MINUTE)
+    assert stage.cluster.serving("large") == [pod]
+
+
 def test_a_rollout_keeps_the_last_machine_in_the_zone_of_a_disk_whose_pod_is_not_ready(start):
     stage = start(1, Workload("db", POOL, 1, storage=Storage.ZONAL))
     (host,) = stage.cluster.workers(POOL)

@@ -168,9 +168,12 @@ class WorkloadStage(SharedStage):
             nodes = [pod.node for pod in cluster.pods.values() if pod.owner == workload]
             leaving = [host for host in self.outdated() if not self.judge.must_stay(host)]
             drained = cluster.workers(POOL) if self.judge._surplus else leaving
+            if workload.storage is Storage.ZONAL:
+                # A disk can move to a surge machine, or to another machine in its zone.
+                zones = [host.zone for host in cluster.workers(POOL)]
+                drained = [host for host in drained if not surge and zones.count(host.zone) == 1]
             most_on_a_node = max((nodes.count(host.node_name) for host in drained), default=0)
-            is_local = workload.storage and workload.storage is not Storage.ZONAL
-            if is_local and workload.max_unavailable and most_on_a_node > workload.max_unavailable:
+            if workload.storage and workload.max_unavailable and most_on_a_node > workload.max_unavailable:
                 # An evicted replica can run only on its Node, so the budget never lets the last one leave.
                 return True
             on_one_node = len(set(nodes)) == 1

@@ -402,6 +402,19 @@ def test_a_rollout_keeps_the_only_machine_on_which_a_restarting_pod_fits(start):
     assert stage.cluster.serving("large") == [pod]
 
 
+def test_two_disks_on_the_only_machine_of_a_zone_stop_a_rollout_under_a_budget_until_it_may_surge(start):
+    web = Workload("web", POOL, 2, max_unavailable=1)
+    db = Workload("db", POOL, 2, storage=Storage.ZONAL, max_unavailable=1, startup_seconds=20)
+    stage = start(3, web, db)
+    stage.happen([EditsPool(60, surge=0, unavailable=1), Released(0, 1), Scales(150, "db", 3)])
+    stage.run(3 * HOUR)
+    assert "RolloutStopped" in [action.reason for action in stage.loop.memory.actions_needed]
+    assert (len(stage.cluster.serving("db")), stage._find_undone()) == (3, "")
+    stage.patch_pool({"strategy": {"maxSurge": 1, "maxUnavailable": 0}})
+    stage.run(HOUR)
+    assert (len(stage.cluster.serving("db")), stage.outdated()) == (3, [])
+
+
 def test_a_rollout_keeps_the_last_machine_in_the_zone_of_a_disk_whose_pod_is_not_ready(start):
     stage = start(1, Workload("db", POOL, 1, storage=Storage.ZONAL))
     (host,) = stage.cluster.workers(POOL)

@@ -150,6 +150,16 @@ def test_a_worker_that_was_skipped_during_an_outage_of_ecs_is_updated_before_the
     assert world.cluster.workers(POOL)[0].trust == world.rotation.trust
 
 
+def test_a_worker_that_was_skipped_before_an_outage_of_the_api_server_is_tried_again_before_the_stage_ends():
+    world = RotationWorld(1, 2)
+    world.loop.turn()
+    world.happen(
+        [Rotates(0), Fails(0, Source.IDS, Lie.LOSES, 2, 250), Fails(150, Source.API, Lie.LOSES, 1, 800)]
+    )
+    run_until(world, lambda: world.change.index > 1)
+    assert all(host.trust == world.rotation.trust for host in world.cluster.workers(POOL))
+
+
 def test_a_worker_that_missed_a_rotation_catches_up_although_its_update_fails_in_the_next():
     first = [SwitchedOff(0, 0, 2500), Hangs(400, 0)]
     second = [Fails(400, Source.TAGS, Lie.SILENT, 1, 2500), UpdateFails(70, Interruption.BEFORE, 3, 4)]

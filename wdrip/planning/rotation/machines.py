@@ -16,7 +16,7 @@ from wdrip.models.change.change import StageKind
 from wdrip.models.change.rotation import Rotation
 from wdrip.models.observation.cluster import MachineState, NodeState
 from wdrip.models.reconcile.decision import Act, Decision, Settled, Target, Wait
-from wdrip.models.reconcile.memory import MASTERS, Outcome
+from wdrip.models.reconcile.memory import MASTERS, Attempt, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.etcd.quorum import ChangeKind
 from wdrip.planning.facts.control_plane import ControlPlane
@@ -164,10 +164,8 @@ class _Machines:
         """Return the machine's update if its credentials may be its only fault, and an attempt is left."""
         plane = self.plane
         last = plane.memory.last(instance_id, _STEP)
-        # A slow attempt counts for longer, or it could alternate forever with the backup before a reboot.
-        is_fresh = last and plane.at - last.finished < max(_FRESH_ATTEMPT, 3 * (last.finished - last.started))
         has_tries_left = plane.count_failures(instance_id, _STEP) and not self._has_used_tries(instance_id)
-        if is_fresh and not has_tries_left:
+        if last and self._is_fresh(last) and not has_tries_left:
             return None
         suspects = [one for one in self.workers if one.instance_id == instance_id and not self._is_ready(one)]
         if self.rotation.settled is None and instance_id in plane.observation.responding_masters:
@@ -220,17 +218,19 @@ class _Machines:
         return wait_for_uncertain(plane, awaited) or unready
 
     def _retry_before_advancing(self) -> Act | Settled:
-        """Retry the skipped Ready worker nodes if an update has succeeded elsewhere since they failed.
+        """Retry the skipped Ready worker nodes if an update has succeeded elsewhere since they failed, or if
+        no machine has been tried lately, for example during an outage or a pause.
 
         The cause of their failures may have ended, and their backoff would outlast the stage.
         """
         if self.rotation.settled is not None:
             return Settled()
-        memory = self.plane.memory
-        successes = (
-            one.finished for one in memory.attempts if one.step is _STEP and one.outcome is Outcome.DONE
-        )
-        since = max(successes, default=None)
+        memory, record = self.plane.memory, self.plane.record
+        updates = [one for one in memory.attempts if one.step is _STEP]
+        since = max((one.finished for one in updates if one.outcome is Outcome.DONE), default=None)
+        is_in_stage = record is not None and record.stage_kind is StageKind.UPDATE_CREDENTIALS
+        if is_in_stage and not any(map(self._is_fresh, updates)):
+            since = self.plane.at
         ready = (one for one in self.workers if self._is_usable(one) and self._is_ready(one))
         due = [one for one in ready if not memory.tried(one.instance_id, (_STEP,), since)]
         return self._update(due[: self._batch_size], _WAS_UNREACHABLE) if due else Settled()
@@ -274,6 +274,11 @@ class _Machines:
         """True if the machine may get keys: it runs, certainly belongs to the cluster, and is not paused."""
         is_paused = self.plane.is_paused(machine.instance_id)
         return machine.status == "Running" and machine.is_confirmed and not is_paused
+
+    def _is_fresh(self, attempt: Attempt) -> bool:
+        # A slow attempt counts for longer, or it could alternate forever with the backup before a reboot.
+        duration = attempt.finished - attempt.started
+        return self.plane.at - attempt.finished < max(_FRESH_ATTEMPT, 3 * duration)
 
     def _has_just_failed(self, instance_id: str) -> bool:
         """True if an update has failed since the machine's last remediation, and in the running stage."""

@@ -18,7 +18,13 @@ from tests.world.adversarial.history import (
     Stage,
     Workers,
 )
-from tests.world.adversarial.neighbours.history import Failure, ListFails, SharedStage
+from tests.world.adversarial.neighbours.history import (
+    ControllersGone,
+    Failure,
+    ListFails,
+    SharedStage,
+    autoscaled,
+)
 from tests.world.adversarial.sources import Lie, Source
 
 pytestmark = pytest.mark.long
@@ -57,6 +63,15 @@ def test_a_stall_does_not_end_because_ecs_confirms_again_that_a_machine_is_gone(
     (ended,) = [one for one in stage.loop.stalls.events if one.reason == "Stalled" and one.resolved]
     last_removal = [line for line in stage.loop.judge.log if "ShrinkPool" in line][-1]
     assert f"{ended.at:%H:%M:%S}" >= last_removal.split()[0]
+
+
+def test_the_failed_join_of_a_surplus_machine_is_no_progress():
+    with SharedStage(3, 1, manifest=autoscaled(1, 1, most=4)) as stage:
+        budgets = ListFails(0, "poddisruptionbudgets", Failure.THROTTLED)
+        stage.happen([budgets, ControllersGone(0), Workers(5, 3), PoolDeleted(150)])
+        stage.run(timedelta(minutes=31))
+        assert len(stage.cluster.workers("a")) == 3
+        assert ("Stalled", "nodepool/a") in announced(stage)
 
 
 def test_masters_stall_while_the_api_server_hides_their_state():

@@ -282,6 +282,11 @@ def _find_last_replacement(plane: ControlPlane, working: Sequence[MachineState])
     return max([join.finished if join else newest.created, *departures])
 
 
+def _count_failed_surplus(failed: Sequence[MachineState], staying: Sequence[MachineState], size: int) -> int:
+    """Count the failed launches that the pool did not need. Only their removal is progress."""
+    return sum(sum(other.created <= machine.created for other in staying) >= size for machine in failed)
+
+
 @dataclass(frozen=True)
 class _Pool:
     plane: ControlPlane
@@ -324,13 +329,16 @@ class _Pool:
         is_up_to_date = outdated <= set(plane.memory.held)
         working = [machine for machine in usable if has_passed_launch(plane, machine)]
         is_replacing = is_up_to_date and not needs_user and self._only_replaces(size, working, active)
+        excluded = outdated | gone
+        staying = [machine for machine in active if machine.instance_id not in excluded]
+        failed = [machine for machine in machines.failed if machine.instance_id not in excluded]
         return Gap(
             NODE_POOL + pool.name,
             decision,
             size=size,
             spec=f"{pool.spec_digest} {stage}".strip(),
             good=sum(machine.instance_id not in outdated for machine in working),
-            staying=len({machine.instance_id for machine in active} - outdated - gone),
+            staying=len(staying) + _count_failed_surplus(failed, staying, size),
             leftover=len(outdated),
             vacated=self._count_vacated(size),
             replaced=_find_last_replacement(plane, working) if is_replacing else None,

@@ -42,6 +42,7 @@ class _Shortfall:
     """True if an outage has hidden it from the start. That is announced, and wdrip's time begins after it."""
     closest_before: int = 0
     """The distance that it improved on, if it began as progress."""
+    fewest_missing: int = 0
     machines: object = None
     """The state and the template of the group's machines; None once that has changed."""
 
@@ -92,6 +93,8 @@ class StallJudge:
     """When wdrip must last have seen each group complete, or closer than before."""
     _paused_masters: set[str] = field(default_factory=set)
     """The masters whose Nodes were paused when wdrip could last read them, or have been paused since."""
+    _missing: dict[str, int] = field(default_factory=dict)
+    """How many working, up-to-date machines each group lacks."""
     _outdated: set[str] = field(default_factory=set)
     _orphans: tuple[set[str], datetime] | None = None
     """The Nodes without machines, and since when they have been the only work that is left."""
@@ -137,7 +140,12 @@ class StallJudge:
                 known.goal, known.closest = goal, distance
             has_moved = known is None or goal != known.goal or distance < known.closest
             has_moved = has_moved or distance - self._count_unnoticed(hosts, sound_at) < known.closest
+            # The machines of failed launches that cannot be deleted do not cancel out a successful launch.
+            has_failed_launches = bool(group) and any(host not in self._worked for host, _ in hosts)
+            missing = self._missing[group]
+            has_moved = has_moved or (has_failed_launches and missing < known.fewest_missing)
             self._short[group] = _Shortfall(goal, distance, now, machines=machines) if has_moved else known
+            self._short[group].fewest_missing = missing if has_moved else min(missing, known.fewest_missing)
             if has_moved and known is not None and goal == known.goal:
                 self._short[group].closest_before = known.closest
             if self._short[group].since is None:
@@ -219,6 +227,7 @@ class StallJudge:
             if group in self.list_refused():
                 # No machine can get the new spec, so the repair of an outdated one is progress.
                 missing += sum(host.id in due and not judge.is_sound(host) for host in hosts)
+            self._missing[group] = missing
             if distance := missing + surplus + len(hosts) - len(staying):
                 yield group, aim, distance
             elif stranded := self.count_stranded(group):

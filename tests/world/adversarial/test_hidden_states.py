@@ -12,6 +12,7 @@ from tests.world.adversarial.history import (
     Loops,
     Masters,
     NodeDeleted,
+    NoStock,
     OtherWorker,
     PoolDeleted,
     Released,
@@ -72,6 +73,12 @@ def test_the_failed_join_of_a_surplus_machine_is_no_progress():
         stage.run(timedelta(minutes=31))
         assert len(stage.cluster.workers("a")) == 3
         assert ("Stalled", "nodepool/a") in announced(stage)
+
+
+def test_a_successful_launch_ends_a_stall_although_the_machines_of_failed_ones_are_left():
+    world = ChangeWorld(1, 2)
+    world.play([EditsPool(0, 0, 0, False), Fails(20, Source.IDS, Lie.SILENT, 1, 2500), NoStock(0, 100)])
+    assert announced(world).count(("Stalled", "nodepool/a")) == 1
 
 
 def test_masters_stall_while_the_api_server_hides_their_state():

@@ -38,6 +38,8 @@ class WorkloadJudge(SharedJudge):
     _broken: set[str] = field(default_factory=set)
     _surplus: int = 0
     """How many machines users have given up by lowering the pool's size, until the pool has that size."""
+    _grows_to: int = 0
+    """How many machines the pool will have after the running launch, which a lower size does not cancel."""
     _shrinks: bool = False
     """True if the running step removes machines of a pool whose size was lowered."""
     _consented: set[str] = field(default_factory=set)
@@ -61,8 +63,11 @@ class WorkloadJudge(SharedJudge):
         self.broke |= dict.fromkeys(broken - self._broken, now)
         self._broken = broken
         size = self._needed.get(POOL, 0)
-        counted = [host for host in self._group(POOL) if not self._must_be_held(host)]
-        self._surplus = max(0, min(self._surplus + before - size, len(counted) - size))
+        counted = max(self._count_machines(), self._grows_to)
+        self._surplus = max(0, min(self._surplus + before - size, counted - size))
+
+    def _count_machines(self) -> int:
+        return sum(not self._must_be_held(host) for host in self._group(POOL))
 
     def _must_be_held(self, host: Host) -> bool:
         """Whether a broken machine no longer counts towards the size. A circuit breaker delays its hold."""
@@ -105,14 +110,16 @@ class WorkloadJudge(SharedJudge):
     def watching(self, act: Act) -> Iterator[None]:
         """See `SharedJudge`."""
         # The response to a reclaim runs in the middle of a step.
-        outer = self._shrinks, self._consented
+        outer = self._shrinks, self._consented, self._grows_to
+        if launches := sum(one.node_pool == POOL and not one.instance_id for one in act.target.launches):
+            self._grows_to = self._count_machines() + launches
         self._shrinks = act.step is StepKind.SHRINK_POOL and self._surplus > 0
         self._consented = {host.id for host in self.cluster.hosts.values() if self.has_consent(host)}
         try:
             with super().watching(act):
                 yield
         finally:
-            self._shrinks, self._consented = outer
+            self._shrinks, self._consented, self._grows_to = outer
 
     def allow(self, harm: str, node_name: str) -> None:
         """See `SharedJudge`."""

@@ -432,3 +432,14 @@ def test_a_rollout_continues_once_the_broken_machine_that_made_a_pod_late_is_gon
     stage.play(
         [EditsPool(100), Breaks(150, 1, remedies[0], Part.KUBELET), Breaks(400, 2, remedies[1], Part.KUBELET)]
     )
+
+
+def test_a_size_that_is_lowered_during_a_launch_is_a_requested_scale_down(start):
+    stage = start(3, Workload("web", POOL, 3, startup_seconds=20, needs=Need.DEVICE))
+    stage.happen([EditsPool(0, surge=0, unavailable="100%"), Workers(30, 2)])
+    finish(stage)
+    steps = [line for line in stage.judge.log if "GrowPools" in line or "scales down" in line]
+    assert [line.split(": ")[-1] for line in steps] == [
+        "pool a has 1 of 3 machines",
+        "pool a scales down from 3 to 2",
+    ]

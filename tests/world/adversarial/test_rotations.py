@@ -160,6 +160,21 @@ def test_a_worker_that_was_skipped_before_an_outage_of_the_api_server_is_tried_a
     assert all(host.trust == world.rotation.trust for host in world.cluster.workers(POOL))
 
 
+@pytest.mark.parametrize("is_paused", [False, True])
+def test_a_rotation_waits_for_a_ready_worker_that_ecs_still_lists_as_stopped(is_paused):
+    world = RotationWorld(1, 1)
+    (worker,) = world.cluster.workers(POOL)
+    world.loop.turn()
+    worker.status = "Stopped"
+    Fails(0, Source.TAGS, Lie.LAGS, 1, 800).happen(world)
+    worker.status = "Running"
+    if is_paused:
+        PausesNode(0, 1, 1000).happen(world)
+    Rotates(0).happen(world)
+    run_until(world, lambda: world.change and world.change.index > 1)
+    assert worker.trust == world.rotation.trust
+
+
 def test_a_worker_that_missed_a_rotation_catches_up_although_its_update_fails_in_the_next():
     first = [SwitchedOff(0, 0, 2500), Hangs(400, 0)]
     second = [Fails(400, Source.TAGS, Lie.SILENT, 1, 2500), UpdateFails(70, Interruption.BEFORE, 3, 4)]

@@ -213,6 +213,9 @@ class _Machines:
             return self._update_or_wait(usable)
         if paused := [machine.node_name for machine in awaited if plane.is_paused(machine.instance_id)]:
             return wait_for_annotation(f"the rotation of credentials on {abbreviate_list(paused)} is held")
+        if stopped := next(filter(self._is_listed_wrongly, awaited), None):
+            message = f"ECS lists {stopped.instance_id} as {stopped.status}, although its Node is Ready"
+            return _wait(message, Reason.WAITING)
         # A Node may be NotReady only for a moment, for example after the restart of an only master.
         unready = self.reconnect_workers() if self.rotation.settled is None else None
         return wait_for_uncertain(plane, awaited) or unready
@@ -238,6 +241,8 @@ class _Machines:
     def _is_awaited(self, machine: MachineState) -> bool:
         """True if the rotation waits for the worker node: it works, or it did until its update."""
         plane, instance_id = self.plane, machine.instance_id
+        if self._is_listed_wrongly(machine):
+            return self.rotation.settled is None
         if plane.is_paused(instance_id) or not machine.is_confirmed:
             is_working = machine.status != "Stopped" and (self._is_ready(machine) or self._has_begun(machine))
             return is_working and self.rotation.settled is None
@@ -261,6 +266,11 @@ class _Machines:
 
     def _is_ready(self, machine: MachineState) -> bool:
         return is_node_healthy(self.plane.nodes[machine.node_name], self.plane.at)
+
+    def _is_listed_wrongly(self, machine: MachineState) -> bool:
+        """True if ECS lists the worker node as not running, but its Node is Ready. One of the two lags."""
+        node = self.plane.nodes[machine.node_name]
+        return machine.is_confirmed and machine.status != "Running" and node.is_ready
 
     def _is_broken(self, master: Master) -> bool:
         return master not in self.plane.healthy_masters and (master.is_voter or not self.plane.members)

@@ -20,6 +20,7 @@ from wdrip.models.api.conditions import Reason
 from wdrip.models.base.event_kind import EventKind
 from wdrip.models.events.alerts import Alerts, rate_severity
 from wdrip.models.events.event import Event
+from wdrip.models.observation.cluster import MachineState
 from wdrip.models.reconcile.pause import Pause
 from wdrip.models.reconcile.step_kind import StepKind
 
@@ -206,6 +207,9 @@ class StallJudge:
             staying = [host for host in hosts if host.id not in due]
             working_held = sum(judge.is_sound(host) for host in judge._group(group) if host.id in held)
             declared = sum(host.id in paused or judge.counts_as_declared(host) for host in staying)
+            # A released machine is still a paused one to wdrip while ECS lists it.
+            nodes = (cluster.nodes.get(one.node_name) for one in self._list_stale(group) if group)
+            declared += sum(node is not None and node.paused for node in nodes)
             missing = max(0, goal[0] - working_held - declared)
             surplus = max(0, len(staying) - max(judge.allowed_size(group, goal[0]), len(paused)))
             if rollout_waits and any(host.id in outdated for host in hosts):
@@ -310,12 +314,17 @@ class StallJudge:
         cluster = self.judge().cluster
         if group and (not self._api_answers() or self.hides_demand(group)):
             return True
-        by_id = cluster.frozen[Source.IDS].found if Source.IDS in cluster.frozen else ()
-        listed = (*cluster.frozen.get(Source.TAGS, ()), *by_id)
-        if any(one.node_pool == group and one.instance_id not in cluster.hosts for one in listed):
+        if self._list_stale(group):
             return True
         is_unsure = cluster.is_silent(Source.IDS) or cluster.frozen.keys() & {Source.IDS, Source.TAGS}
         return bool(is_unsure and cluster.nodes.keys() - {host.node_name for host in cluster.hosts.values()})
+
+    def _list_stale(self, group: str) -> list[MachineState]:
+        """Return the group's machines that are gone, but still in a lagging list of ECS."""
+        cluster = self.judge().cluster
+        by_id = cluster.frozen[Source.IDS].found if Source.IDS in cluster.frozen else ()
+        listed = {one.instance_id: one for one in (*cluster.frozen.get(Source.TAGS, ()), *by_id)}
+        return [one for id_, one in listed.items() if one.node_pool == group and id_ not in cluster.hosts]
 
     def _forbid_false_stalls(self) -> None:
         judge, events = self.judge(), self.events[self._judged_events :]

@@ -9,7 +9,16 @@ from hypothesis import HealthCheck, Phase, given, seed, settings
 from hypothesis import strategies as st
 
 from tests.world.adversarial.changes import Applies, StopsChange
-from tests.world.adversarial.history import POOL, Event, Fails, Hangs, NodeDeleted, PausesNode, Workers
+from tests.world.adversarial.history import (
+    POOL,
+    Event,
+    Fails,
+    Hangs,
+    NodeDeleted,
+    PausesNode,
+    Released,
+    Workers,
+)
 from tests.world.adversarial.rotations import Rotates, RotationWorld, SwitchedOff, UpdateFails
 from tests.world.adversarial.rules import RuleBroken
 from tests.world.adversarial.settings import AFTER, LASTS, MACHINES, SEEDS, SOURCES, USERS, WHICH, WORKERS
@@ -189,6 +198,11 @@ def test_a_node_that_is_lost_while_a_refusing_api_server_waits_for_a_paused_mast
 def test_a_repair_is_progress_if_a_refusing_api_server_hid_that_the_masters_were_once_as_close():
     refusal = Fails(0, Source.API, Lie.LOSES, 1, 2500)
     play(3, 1, None, [(Rotates(0), [Hangs(0, 0), refusal]), (Rotates(150), [NodeDeleted(0, 1)])])
+
+
+def test_a_released_machine_that_ecs_still_lists_is_no_stall_while_its_node_is_paused():
+    lag = Fails(0, Source.IDS, Lie.LAGS, 1, 2500)
+    play(1, 2, None, [(Rotates(0), [lag, SwitchedOff(15, 0, 800), Released(45, 1)])])
 
 
 def test_the_rules_notice_a_planner_that_forgets_the_workers(monkeypatch) -> None:

@@ -226,7 +226,7 @@ def _plan_machines(context: PoolContext) -> Decision:
     if urgent:
         return urgent
     if context.rollout.is_active and (decision := _plan_rollout(context)) is not None:
-        return decision
+        return _uncordon_while_held(context, decision) or decision
     if len(machines.active) <= desired:
         return _plan_without_excess(context)
     moves_first = _moves_before_shrinking(context)
@@ -275,6 +275,21 @@ def _plan_rollout(context: PoolContext) -> Decision | None:
         or _move_before_replacing(context)
         or rollout.replace_next(context)
     )
+
+
+def _uncordon_while_held(context: PoolContext, decision: Decision) -> Decision | None:
+    """Undo an interrupted drain while a paused or broken machine holds the rollout.
+
+    That can last for hours, and the evicted pods may have no other Node to run on.
+    """
+    plane, machines = context.plane, context.machines
+    wait = guard_step(plane, decision)
+    if not isinstance(wait, Wait) or wait.reason_code == Reason.WAITING_FOR_WORKLOADS:
+        return None
+    if not machines.unhealthy and not is_node_pause(wait):
+        return None
+    outdated = {machine.instance_id for machine in context.rollout.replaceable}
+    return shrink.uncordon_first(context, {one for one in outdated if not plane.is_left_cordoned(one)})
 
 
 def _move_before_replacing(context: PoolContext) -> Act | None:

@@ -19,7 +19,9 @@ from wdrip.planning.pools.scale import plan_pool
 FIRST, SECOND = (machine(number).model_copy(update={"spec": "old.old"}) for number in (1, 2))
 
 
-def plan(obstacle, health, unavailable=1, *, second_is_paused_and_broken=False):
+def plan(
+    obstacle, health, unavailable=1, *, second_is_paused_and_broken=False, first=FIRST, is_draining=False
+):
     """Plan the rollout of two outdated machines, the first of which has that obstacle and health."""
     at = NOW - timedelta(seconds=1)
     failure = Attempt(
@@ -38,8 +40,10 @@ def plan(obstacle, health, unavailable=1, *, second_is_paused_and_broken=False):
         pools={"a": PoolMemory()},
     )
     pool = a_pool(2, strategy={"maxSurge": 0, "maxUnavailable": unavailable})
-    second = ready(SECOND, Health.UNHEALTHY, paused=True) if second_is_paused_and_broken else ready(SECOND)
-    observation = seen([pool], [FIRST, SECOND], [ready(FIRST, health, paused=is_paused), second])
+    second = ready(SECOND, unschedulable=is_draining, cordoned_by_wdrip=is_draining)
+    if second_is_paused_and_broken:
+        second = ready(SECOND, Health.UNHEALTHY, paused=True)
+    observation = seen([pool], [first, SECOND], [ready(first, health, paused=is_paused), second])
     return plan_pool(ControlPlane(observation, memory, config(), record(NOW)), pool, PoolObservation(), ZONES)
 
 
@@ -66,3 +70,19 @@ def test_the_next_machine_is_drained_within_the_limit(obstacle, health, unavaila
 def test_a_paused_broken_machine_does_not_hide_the_failed_removal_of_another():
     wait = plan("in backoff", Health.UNHEALTHY, second_is_paused_and_broken=True)
     assert wait.reason_code == Reason.DRAIN_BLOCKED
+
+
+@pytest.mark.parametrize(
+    ("obstacle", "first"),
+    [("paused", FIRST), ("in backoff", FIRST), ("out of retries", FIRST), ("paused", machine(1))],
+    ids=["paused", "in backoff", "out of retries", "paused and up to date"],
+)
+def test_a_drained_node_is_uncordoned_while_a_broken_machine_holds_the_rollout(obstacle, first):
+    act = plan(obstacle, Health.UNHEALTHY, first=first, is_draining=True)
+    assert isinstance(act, Act), act
+    assert (act.step, act.target.instance_id) == (StepKind.UNCORDON, "i-2")
+
+
+def test_an_interrupted_drain_is_resumed_within_the_limit():
+    act = plan("paused", Health.UNHEALTHY, 2, is_draining=True)
+    assert (act.step, act.target.instance_ids) == (StepKind.SHRINK_POOL, ("i-2",))

@@ -84,21 +84,18 @@ def assess_removal(
     ]
     evicted.sort(key=placement_order)
     ready_nodes = list_ready_nodes(workload)
-    moving = [pod for pod in evicted if is_serving(pod, ready_nodes) and must_move(pod)]
-    last_replicas = _find_last_replicas(workload, moving, other_nodes=ready_nodes - removed)
+    moving = [pod for pod in evicted if pod.node in ready_nodes and must_move(pod)]
+    serving = [pod for pod in moving if is_serving(pod, ready_nodes)]
+    # A pod that is restarting needs room too, or it would never become Ready again.
+    restarting = [pod for pod in moving if not is_serving(pod, ready_nodes)]
+    last_replicas = _find_last_replicas(workload, serving, other_nodes=ready_nodes - removed)
     staying = [node for node in workload.nodes if node.ready and node.name not in removed]
     replacements = {name: new.name for name, new in zip(nodes, coming, strict=False)}
     volume_users = _list_volume_users(volumes)
     # A pod that loses a local volume is assumed to get new volumes, so the old ones do not restrict it.
     recreated = [
-        pod.model_copy(update={"volumes": ()}) if pod.full_name in volume_users else pod for pod in moving
-    ]
-    # A pod that is restarting needs room too, or it would never become Ready again.
-    recreated += [
-        pod
-        for pod in evicted
-        if pod.node in ready_nodes and must_move(pod)
-        if not is_serving(pod, ready_nodes) and pod.full_name not in volume_users
+        pod.model_copy(update={"volumes": ()}) if pod.full_name in volume_users else pod
+        for pod in (*serving, *restarting)
     ]
     unplaced = _find_stranded(recreated, [*staying, *coming], on_node, replacements) if recreated else ()
     # A pod that is pinned to the Node of its local volume is reported with that volume, and not as stranded.

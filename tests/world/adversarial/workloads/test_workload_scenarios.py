@@ -415,6 +415,17 @@ def test_two_disks_on_the_only_machine_of_a_zone_stop_a_rollout_under_a_budget_u
     assert (len(stage.cluster.serving("db")), stage.outdated()) == (3, [])
 
 
+def test_a_rollout_keeps_the_local_volume_of_a_restarting_pod_that_fits_nowhere_else(start):
+    stage = start(1, Workload("large", POOL, 1, millicores=2500, storage=Storage.LOCAL))
+    (pod,) = stage.cluster.serving("large")
+    pod.fails_probe = True
+    stage.happen([SetsDrain(0, "deleteLocalVolumes", True), EditsPool(0, cpu=2)])
+    stage.run(HOUR)
+    pod.fails_probe = False
+    stage.run(5 * MINUTE)
+    assert stage.cluster.serving("large") == [pod]
+
+
 def test_a_rollout_keeps_the_last_machine_in_the_zone_of_a_disk_whose_pod_is_not_ready(start):
     stage = start(1, Workload("db", POOL, 1, storage=Storage.ZONAL))
     (host,) = stage.cluster.workers(POOL)

@@ -244,7 +244,11 @@ class _Machines:
         if self._is_listed_wrongly(machine):
             return self.rotation.settled is None
         if plane.is_paused(instance_id) or not machine.is_confirmed:
-            is_working = machine.status != "Stopped" and (self._is_ready(machine) or self._has_begun(machine))
+            if machine.status == "Stopped":
+                # ECS's list can lag after a start.
+                is_working = plane.nodes[machine.node_name].is_ready
+            else:
+                is_working = self._is_ready(machine) or self._has_begun(machine)
             return is_working and self.rotation.settled is None
         if machine.status != "Running":
             return False

@@ -101,10 +101,18 @@ def test_paused_worker_holds_the_rotation_until_it_is_switched_off():
     assert plan(cluster) == CredentialUpdates()
 
 
-def test_ready_worker_without_tags_gets_no_keys_and_is_not_left_behind():
+@pytest.mark.parametrize("status", ["Running", "Stopped"])
+def test_ready_worker_without_tags_gets_no_keys_and_is_not_left_behind(status):
     cluster, worker = with_updated_masters()
     cluster.untag([worker.id])
-    assert plan(cluster).rollout.reason_code == Reason.TAGS_MISSING
+    plane = observe(cluster)
+    listed = tuple(
+        machine.model_copy(update={"status": status}) if machine.instance_id == worker.id else machine
+        for machine in plane.observation.machines
+    )
+    seen = plane.observation.model_copy(update={"machines": listed})
+    rollout = plan_credentials(ControlPlane(seen, plane.memory, plane.config, plane.record)).rollout
+    assert rollout.reason_code == Reason.TAGS_MISSING
 
 
 def test_unready_worker_gets_one_attempt_and_another_after_its_reboot():

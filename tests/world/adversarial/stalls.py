@@ -138,7 +138,7 @@ class StallJudge:
                 known.machines = None
             elif known is not None and _is_resized(known.goal, goal):
                 # An edit is no progress. Once machines have changed too, only wdrip knows what it has seen.
-                known.goal, known.closest = goal, distance
+                known.goal, known.closest, known.fewest_missing = goal, distance, self._missing[group]
             has_moved = known is None or goal != known.goal or distance < known.closest
             has_moved = has_moved or distance - self._count_unnoticed(hosts, sound_at) < known.closest
             # The machines of failed launches that cannot be deleted do not cancel out a successful launch.

@@ -288,7 +288,8 @@ def _uncordon_while_held(context: PoolContext, decision: Decision) -> Decision |
         return None
     if not machines.unhealthy and not is_node_pause(wait):
         return None
-    outdated = {machine.instance_id for machine in context.rollout.replaceable}
+    unneeded = shrink.find_autoscaler_drains(context, max(0, context.surplus))
+    outdated = {machine.instance_id for machine in context.rollout.replaceable if machine not in unneeded}
     return shrink.uncordon_first(context, {one for one in outdated if not plane.is_left_cordoned(one)})
 
 

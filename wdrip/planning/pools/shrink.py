@@ -52,7 +52,7 @@ def plan_shrinking(context: PoolContext) -> Decision:
     plane, pool, machines = context.plane, context.pool, context.machines
     excess = len(machines.confirmed) - pool.desired
     reason = f"pool {pool.name} scales down from {len(machines.active)} to {pool.desired}"
-    if draining := _find_autoscaler_drains(context, min(excess, MAX_REMOVALS)):
+    if draining := find_autoscaler_drains(context, min(excess, MAX_REMOVALS)):
         # Resume the autoscaler's scale-down. Passing a size makes the step recheck the autoscaler's rules.
         return _wait_if_unreadable(context, draining) or _remove(context, draining, reason, pool.desired)
     candidates = _sort_for_removal(context)
@@ -112,7 +112,7 @@ def uncordon_first(context: PoolContext, instance_ids: set[str]) -> Decision | N
     return None
 
 
-def _find_autoscaler_drains(context: PoolContext, limit: int) -> list[MachineState]:
+def find_autoscaler_drains(context: PoolContext, limit: int) -> list[MachineState]:
     """Return up to `limit` machines that the autoscaler has begun to remove."""
     pool, confirmed = context.pool, context.machines.confirmed
     draining = [machine for machine in confirmed if is_being_removed(context.plane, machine)][:limit]

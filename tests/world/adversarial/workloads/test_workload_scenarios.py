@@ -426,6 +426,40 @@ def test_a_rollout_keeps_the_local_volume_of_a_restarting_pod_that_fits_nowhere_
     assert stage.cluster.serving("large") == [pod]
 
 
+def test_a_held_rollout_does_not_undo_a_slow_drain_of_the_autoscaler(start, monkeypatch):
+    stage = start(3, Workload("web", POOL, 9, max_unavailable=3))
+    cluster = stage.cluster
+    outdated = cluster.workers(POOL)
+    stage.patch_pool({"autoscaling": {"min": 3, "max": 5}})
+    for host in outdated:
+        cluster.nodes[host.node_name].paused = True
+    stage.run(MINUTE)
+    stage.happen([EditsPool(0)])
+    stage.patch_pool({"autoscaling": {"min": 4, "max": 5}, "infra": {"desiredCapacity": 4}})
+    stage.run(5 * MINUTE)
+    (new,) = (host for host in cluster.workers(POOL) if host not in outdated)
+    cluster.nodes[new.node_name].paused, new.status = True, "Stopped"
+    stage.run(8 * MINUTE)
+    for host in outdated:
+        cluster.nodes[host.node_name].paused = False
+    stage.run(3 * MINUTE)
+    begin = stage.judge.begin
+
+    def use_up_the_budget(act):
+        if act.step is StepKind.SHRINK_POOL:
+            for pod in [pod for pod in cluster.pods.values() if act.target.instance_ids[0] not in pod.node][
+                :3
+            ]:
+                pod.fails_probe = True
+                stage.later(300, lambda pod=pod: setattr(pod, "fails_probe", False))
+        return begin(act)
+
+    monkeypatch.setattr(stage.judge, "begin", use_up_the_budget)
+    stage.patch_pool({"autoscaling": {"min": 3, "max": 5}})
+    stage.run(HOUR)
+    assert len(cluster.workers(POOL)) == 3
+
+
 def test_a_rollout_keeps_the_last_machine_in_the_zone_of_a_disk_whose_pod_is_not_ready(start):
     stage = start(1, Workload("db", POOL, 1, storage=Storage.ZONAL))
     (host,) = stage.cluster.workers(POOL)

@@ -22,6 +22,7 @@ BLOCKED = {
 HARMLESS = {
     "The release drops it from the memory, and decides as it always did.": (
         *("Attempt.launched", "Attempt.vacated", "Cause.denial", "Cause.starting", "EtcdMember.corrupt_ids"),
+        "Cause.unresponsive",
         *("Memory.credentials", "Memory.credentials_changed", "Memory.loads", "Memory.network_check"),
         *("Memory.shortfalls", "PoolMemory.accepted", "PoolMemory.disk_zones", "PoolMemory.spot_volumes"),
         *("Memory.empty_machines", "Memory.lost_volumes", "Memory.machines_with_data"),

@@ -38,6 +38,11 @@ _DENIALS = {
 }
 """How `wdrip.clients.errors` words these errors. A failed step leaves only its error's text."""
 
+_UNRESPONSIVE = re.compile(
+    r"waited \S+ for the Cloud Assistant of|Cloud Assistant did not start the command|\S is still stopped;"
+)
+"""How the activities word that a machine takes no commands."""
+
 
 class Cause(WorkflowState):
     """Why an attempt failed, or left a part of its work undone."""
@@ -60,6 +65,8 @@ class Cause(WorkflowState):
     """True if the machine was drained because ECS reclaims it."""
     denial: str = Field("", exclude_if=lambda denial: not denial)
     """A `Denial`, of this or another version; empty if the cloud denied nothing."""
+    unresponsive: bool = Field(False, exclude_if=lambda unresponsive: not unresponsive)
+    """True if the machine took no commands."""
 
     @classmethod
     def from_error(cls, error: str) -> Self:
@@ -75,7 +82,12 @@ class Cause(WorkflowState):
         # Mask every word with a digit: ids, addresses and times differ between repeats of one error.
         pattern = re.sub(r"\S*\d\S*", "#", truncate(error)).encode(errors="replace")
         denial = next((kind.value for kind, wording in _DENIALS.items() if wording.search(error)), "")
-        return cls(refusal=refusal, fingerprint=hashlib.sha256(pattern).hexdigest()[:8], denial=denial)
+        return cls(
+            refusal=refusal,
+            fingerprint=hashlib.sha256(pattern).hexdigest()[:8],
+            denial=denial,
+            unresponsive=bool(_UNRESPONSIVE.search(error)),
+        )
 
     @classmethod
     def from_legacy_detail(cls, detail: str) -> Self:

@@ -74,7 +74,8 @@ def find_refused_join(plane: ControlPlane, machine: MachineState) -> Attempt | N
     """Return the refused join that explains why the machine has never become Ready, if any.
 
     A later join may fail on a side effect, such as a Node without a pod CIDR. The refusal still counts then,
-    until another machine of the pool has joined or `REFUSAL_TTL` has passed.
+    until another machine of the pool has joined or `REFUSAL_TTL` has passed. It does not explain why a
+    machine takes no commands: such a machine could never show that the refusal has ended.
     """
     joins = plane.memory.tried(machine.instance_id, (StepKind.GROW_POOLS,))
     if not joins or joins[-1].outcome is Outcome.DONE or not _was_never_ready(plane, machine, joins[-1]):
@@ -82,6 +83,8 @@ def find_refused_join(plane: ControlPlane, machine: MachineState) -> Attempt | N
     refused = next((join for join in reversed(joins) if join.refusal), None)
     if refused is None or refused is joins[-1]:
         return refused
+    if joins[-1].known_cause.unresponsive:
+        return None
     another_has_joined = any(
         (other.group, other.step, other.outcome) == (refused.group, StepKind.GROW_POOLS, Outcome.DONE)
         and other.started > refused.started

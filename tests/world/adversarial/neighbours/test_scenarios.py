@@ -14,7 +14,17 @@ from datetime import timedelta
 import pytest
 from kubernetes.client import ApiException
 
-from tests.world.adversarial.history import POOL, Breaks, Masters, NodeDeleted, Part, Released, Stops, Workers
+from tests.world.adversarial.history import (
+    POOL,
+    Breaks,
+    Hangs,
+    Masters,
+    NodeDeleted,
+    Part,
+    Released,
+    Stops,
+    Workers,
+)
 from tests.world.adversarial.neighbours.api import ApiServer
 from tests.world.adversarial.neighbours.cloud import Scripts
 from tests.world.adversarial.neighbours.history import (
@@ -245,6 +255,21 @@ def test_a_refused_join_names_the_refuser_and_buys_no_further_machine(start, gro
 
     stage.send_neighbours_away()
     stage.run(45 * MINUTE)
+    assert not stage.unfinished()
+
+
+@pytest.mark.parametrize("mishap", [Hangs, Stops])
+@pytest.mark.parametrize("write", [Write.CREATE_NODE, Write.UPDATE_NODE], ids=repr)
+@pytest.mark.parametrize("growth", [Workers(0, 1), Masters(0, 3)], ids=repr)
+def test_a_machine_that_dies_after_a_refused_join_does_not_block_growth(start, growth, write, mishap) -> None:
+    stage = start(1, 0)
+    stage.happen([Refuses(0, write, Refuser.DENIES), growth])
+    stage.run(10 * MINUTE)
+    stage.happen([mishap(0, 1)])
+    stage.run(30 * MINUTE)
+
+    stage.send_neighbours_away()
+    stage.run(HOUR)
     assert not stage.unfinished()
 
 

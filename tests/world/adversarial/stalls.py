@@ -44,6 +44,8 @@ class _Shortfall:
     closest_before: int = 0
     """The distance that it improved on, if it began as progress."""
     fewest_missing: int = 0
+    has_unseen_edit: bool = False
+    """True if wdrip has not observed the group since its size was edited."""
     machines: object = None
     """The state and the template of the group's machines; None once that has changed."""
 
@@ -135,10 +137,15 @@ class StallJudge:
             hosts = [(host.id, judge.is_sound(host)) for host in judge._group(group)]
             machines = hosts, self._outdated, judge.pool_template(group)
             if known is not None and known.machines != machines:
+                worked = sum(is_sound for _, is_sound in known.machines[0]) if known.machines else len(hosts)
                 known.machines = None
+                if known.has_unseen_edit and sum(is_sound for _, is_sound in hosts) > worked:
+                    # wdrip sees both at once, and the repair is progress towards the size that it knew.
+                    known = None
             elif known is not None and _is_resized(known.goal, goal):
                 # An edit is no progress. Once machines have changed too, only wdrip knows what it has seen.
                 known.goal, known.closest, known.fewest_missing = goal, distance, self._missing[group]
+                known.has_unseen_edit = True
             has_moved = known is None or goal != known.goal or distance < known.closest
             has_moved = has_moved or distance - self._count_unnoticed(hosts, sound_at) < known.closest
             # The machines of failed launches that cannot be deleted do not cancel out a successful launch.
@@ -253,6 +260,7 @@ class StallJudge:
             # Only a restart of the paused master may end such an outage, which must still be announced.
             waits_for_pause = not group and self._paused_masters and is_down
             is_hidden = is_blind or waits_for_pause or self._is_hidden(group)
+            shortfall.has_unseen_edit &= bool(is_hidden)
             # What a Temporal worker could not write to the bucket is lost with that worker.
             is_unsaved = judge._bucket_silent and judge._bucket_silent <= (shortfall.since or now)
             is_excused = (is_blind and is_unsaved) or waits_for_pause or self._looks_complete(group)

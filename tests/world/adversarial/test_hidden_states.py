@@ -18,6 +18,7 @@ from tests.world.adversarial.history import (
     Released,
     Stage,
     Workers,
+    ZoneDown,
 )
 from tests.world.adversarial.neighbours.history import (
     ControllersGone,
@@ -79,6 +80,12 @@ def test_a_successful_launch_ends_a_stall_although_the_machines_of_failed_ones_a
     world = ChangeWorld(1, 2)
     world.play([EditsPool(0, 0, 0, False), Fails(20, Source.IDS, Lie.SILENT, 1, 2500), NoStock(0, 100)])
     assert announced(world).count(("Stalled", "nodepool/a")) == 1
+
+
+def test_a_repair_is_progress_if_an_outage_has_hidden_that_the_size_was_lowered():
+    stage = Stage(3, 1)
+    stage.play([Hangs(0, 0), ZoneDown(0, 0, 2500), Hangs(150, 0), Released(0, 1), Workers(0, 0)])
+    assert ("Stalled", "nodepool/a") not in announced(stage)
 
 
 def test_masters_stall_while_the_api_server_hides_their_state():

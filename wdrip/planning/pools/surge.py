@@ -95,7 +95,11 @@ def _find_unused(context: PoolContext) -> dict[str, MachineState]:
         is_abandoned = old_id in held or has_stalled or was_removal_tried
         return old_id in near_maintenance and not is_abandoned
 
-    return {old_id: new for old_id, new in replacements.items() if not is_used(old_id, new)}
+    unused = [(old_id, new) for old_id, new in replacements.items() if not is_used(old_id, new)]
+    # A larger size or a lost machine may have made the earlier surge machines a part of the pool.
+    unused.sort(key=lambda pair: pair[1].created, reverse=True)
+    in_use = len(replacements) - len(unused)
+    return dict(unused[: max(0, context.surplus - in_use)] if in_use else unused)
 
 
 def _find_misplaced(context: PoolContext) -> dict[str, MachineState]:

@@ -460,6 +460,15 @@ def test_a_held_rollout_does_not_undo_a_slow_drain_of_the_autoscaler(start, monk
     assert len(cluster.workers(POOL)) == 3
 
 
+def test_a_surge_machine_stays_once_a_larger_size_needs_it(start):
+    stage = start(3, Workload("large", POOL, 3, millicores=2500))
+    stage.happen([EditsPool(0, cpu=2), Workers(20, 4)])
+    stage.run(2 * HOUR)
+    # One machine for the size, and one surge machine for each outdated one.
+    assert len(stage.cluster.bought) == 4
+    assert stage.cluster.bought[0] in stage.cluster.workers(POOL)
+
+
 def test_a_rollout_keeps_the_last_machine_in_the_zone_of_a_disk_whose_pod_is_not_ready(start):
     stage = start(1, Workload("db", POOL, 1, storage=Storage.ZONAL))
     (host,) = stage.cluster.workers(POOL)

@@ -40,6 +40,8 @@ _DENIALS = {
 
 _UNRESPONSIVE = re.compile(
     r"waited \S+ for the Cloud Assistant of|Cloud Assistant did not start the command|\S is still stopped;"
+    r"|waited \S+ for \S+ to run; last seen: (Pending|Starting|Stopping|Stopped)"
+    r"|waited \S+ for \S+ on \S+; last seen: (not delivered yet|Pending:|Scheduled:)"
 )
 """How the activities word that a machine takes no commands."""
 

@@ -26,7 +26,7 @@ from tests.world.adversarial.history import (
     Workers,
 )
 from tests.world.adversarial.neighbours.api import ApiServer
-from tests.world.adversarial.neighbours.cloud import Scripts
+from tests.world.adversarial.neighbours.cloud import Ecs, Scripts
 from tests.world.adversarial.neighbours.history import (
     AUTOSCALED,
     ControllersGone,
@@ -266,6 +266,29 @@ def test_a_machine_that_dies_after_a_refused_join_does_not_block_growth(start, g
     stage.happen([Refuses(0, write, Refuser.DENIES), growth])
     stage.run(10 * MINUTE)
     stage.happen([mishap(0, 1)])
+    stage.run(30 * MINUTE)
+
+    stage.send_neighbours_away()
+    stage.run(HOUR)
+    assert not stage.unfinished()
+
+
+@pytest.mark.parametrize("status", ["Starting", "Stopping", "Running"])
+def test_a_refused_machine_is_replaced_however_ecs_shows_that_it_hangs(start, monkeypatch, status) -> None:
+    stage = start(1, 0)
+    stage.happen([Refuses(0, Write.CREATE_NODE, Refuser.DENIES), Workers(0, 1)])
+    stage.run(10 * MINUTE)
+    (host,) = stage.cluster.workers(POOL)
+    host.hung, host.status = True, status
+    # ECS still shows its Cloud Assistant as connected, and accepts commands that it never delivers.
+    run, read = Ecs.run_command, Ecs.command_result
+    monkeypatch.setattr(Ecs, "assistant_ready", lambda _ecs, _id: True)
+    monkeypatch.setattr(
+        Ecs, "run_command", lambda ecs, id_, *a, **k: "lost" if id_ == host.id else run(ecs, id_, *a, **k)
+    )
+    monkeypatch.setattr(
+        Ecs, "command_result", lambda ecs, call, id_: None if call == "lost" else read(ecs, call, id_)
+    )
     stage.run(30 * MINUTE)
 
     stage.send_neighbours_away()

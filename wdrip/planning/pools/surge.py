@@ -2,7 +2,7 @@
 
 from wdrip.models.change.change import ChangePhase
 from wdrip.models.observation.cluster import MachineState
-from wdrip.models.reconcile.decision import Decision, StepKind
+from wdrip.models.reconcile.decision import Act, Decision, StepKind
 from wdrip.planning.facts.system_events import find_near
 from wdrip.planning.facts.topology import describe_machines
 from wdrip.planning.pools import shrink
@@ -67,8 +67,12 @@ def remove_unused_surge(context: PoolContext) -> Decision | None:
 def _remove_surge(context: PoolContext, machines: list[MachineState]) -> Decision:
     """Remove surge machines that are no longer needed."""
     pool = context.pool
-    reason = f"pool {pool.name} no longer needs the surge machine {describe_machines(machines)}"
-    removal = shrink.remove_some(context, machines, context.surplus, reason)
+    reason = f"pool {pool.name} no longer needs the surge machine "
+    removal = shrink.remove_some(context, machines, context.surplus, reason + describe_machines(machines))
+    if isinstance(removal, Act):
+        # The pool may need the others for its size.
+        chosen = [machine for machine in machines if machine.instance_id in removal.target.instance_ids]
+        removal = removal.model_copy(update={"reason": reason + describe_machines(chosen)})
     if pool.evicted and any(machine.node_name in pool.evicted.nodes for machine in machines):
         # The last drain was of one of these machines, so first wait until the pods that it evicted are Ready.
         return shrink.watch_workloads(context, removal)
@@ -99,6 +103,12 @@ def _find_unused(context: PoolContext) -> dict[str, MachineState]:
     # A larger size or a lost machine may have made the earlier surge machines a part of the pool.
     unused.sort(key=lambda pair: pair[1].created, reverse=True)
     in_use = len(replacements) - len(unused)
+    if unused:
+        # An interrupted launch does not record which machine it replaces.
+        known = outdated | {new.instance_id for new in replacements.values()}
+        later = (machine for machine in context.machines.active if machine.created > unused[0][1].created)
+        unrecorded = sum(machine.instance_id not in known for machine in later)
+        in_use += min(unrecorded, len(being_replaced - replacements.keys()))
     return dict(unused[: max(0, context.surplus - in_use)] if in_use else unused)
 
 

@@ -9,6 +9,7 @@ from datetime import timedelta
 
 import pytest
 
+from activities.pools import steps as pool_steps
 from tests.world.adversarial.history import POOL, Breaks, Part, PoolDeleted, Released, Workers
 from tests.world.adversarial.neighbours.history import ListFails, Refuses
 from tests.world.adversarial.neighbours.pods import Need, Storage, Workload
@@ -467,6 +468,26 @@ def test_a_surge_machine_stays_once_a_larger_size_needs_it(start):
     # One machine for the size, and one surge machine for each outdated one.
     assert len(stage.cluster.bought) == 4
     assert stage.cluster.bought[0] in stage.cluster.workers(POOL)
+    removals = [line for line in stage.judge.log if "no longer needs" in line]
+    assert len(removals) == 3
+    assert not [line for line in removals if stage.cluster.bought[0].id in line]
+
+
+@pytest.mark.parametrize("resumed", [1, 2])
+def test_a_resumed_surge_launch_does_not_cost_another_machine(start, monkeypatch, resumed):
+    stage = start(3, Workload("large", POOL, 3, millicores=2500))
+    make_attempt = pool_steps.make_attempt
+
+    def forget_pair(*args, **fields):
+        # A launch that is resumed after an interruption does not record which machine it replaces.
+        is_resumed = fields.get("subject") in [host.id for host in stage.cluster.bought[resumed:][:1]]
+        return make_attempt(*args, **(fields | {"replaces": ""} if is_resumed else fields))
+
+    monkeypatch.setattr(pool_steps, "make_attempt", forget_pair)
+    stage.happen([EditsPool(0, cpu=2), Workers(20, 4)])
+    stage.run(2 * HOUR)
+    assert len(stage.cluster.bought) <= 4
+    assert len(stage.cluster.workers(POOL)) == 4
 
 
 def test_a_rollout_keeps_the_last_machine_in_the_zone_of_a_disk_whose_pod_is_not_ready(start):

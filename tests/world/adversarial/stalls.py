@@ -260,7 +260,7 @@ class StallJudge:
             # Only a restart of the paused master may end such an outage, which must still be announced.
             waits_for_pause = not group and self._paused_masters and is_down
             is_hidden = is_blind or waits_for_pause or self._is_hidden(group)
-            shortfall.has_unseen_edit &= bool(is_hidden)
+            shortfall.has_unseen_edit &= is_blind or not self._api_answers()
             # What a Temporal worker could not write to the bucket is lost with that worker.
             is_unsaved = judge._bucket_silent and judge._bucket_silent <= (shortfall.since or now)
             is_excused = (is_blind and is_unsaved) or waits_for_pause or self._looks_complete(group)

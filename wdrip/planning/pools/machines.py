@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 
 from wdrip.models.observation.cluster import Discovery, MachineState, NodeState
-from wdrip.models.reconcile.memory import Attempt, Outcome, pool_group
+from wdrip.models.reconcile.memory import MASTERS, Attempt, Outcome, pool_group
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.known_machines import JOIN_DEADLINE
@@ -15,6 +15,8 @@ REFUSAL_TTL = timedelta(hours=6)
 MAX_HELD = 3
 """How many held machines of a pool get a replacement. Further ones count towards its size."""
 
+_RESUME_WITHIN = timedelta(hours=1)
+"""How long after its deadline an interrupted join is still resumed."""
 _REGISTRATION_TIME = timedelta(minutes=1)
 """A Ready condition that last changed this soon after the Node's creation is still the initial one."""
 
@@ -139,15 +141,27 @@ def _may_lack_setup(plane: ControlPlane, machine: MachineState) -> bool:
     """True if the machine's join was interrupted, perhaps before its `postKubeadmCommands`."""
     if not plane.config.node_setup.extra_time or plane.at >= join_deadline(plane, machine):
         return False
+    is_interrupted = not _has_join_ended(plane, machine)
+    return is_interrupted and machine.is_confirmed and not plane.is_paused(machine.instance_id)
+
+
+def _has_join_ended(plane: ControlPlane, machine: MachineState) -> bool:
     # An interrupted join records no attempt. A large pool does not keep an attempt for each machine either,
     # so any later GrowPools step of the pool counts too: it has resumed this join.
-    join_has_ended = any(
+    return any(
         attempt.subject == machine.instance_id
         or (attempt.group == pool_group(machine.node_pool) and attempt.started > machine.created)
         for attempt in reversed(plane.memory.attempts)
         if attempt.step is StepKind.GROW_POOLS
     )
-    return not join_has_ended and machine.is_confirmed and not plane.is_paused(machine.instance_id)
+
+
+def _was_delayed(plane: ControlPlane, machine: MachineState) -> bool:
+    """True if recent work on the masters has kept the machine's interrupted join from being resumed."""
+    if plane.at >= join_deadline(plane, machine) + _RESUME_WITHIN or _has_join_ended(plane, machine):
+        return False
+    since = max(machine.created, plane.at - JOIN_DEADLINE)
+    return any(attempt.group == MASTERS and attempt.finished > since for attempt in plane.memory.attempts)
 
 
 def _classify_ready(plane: ControlPlane, machine: MachineState) -> str:
@@ -189,7 +203,7 @@ def _classify_not_ready(plane: ControlPlane, machine: MachineState, node: NodeSt
     if node is None:
         if machine.instance_id in plane.memory.joined:
             return "unhealthy"
-        return "failed" if launch_failed or overdue else "joining"
+        return "failed" if launch_failed or (overdue and not _was_delayed(plane, machine)) else "joining"
     if launch is None:
         return "unhealthy" if overdue else "joining"
     # If the Node's Ready condition changed after the launch, the launch's outcome is out of date.

@@ -273,6 +273,13 @@ def test_a_machine_that_dies_after_a_refused_join_does_not_block_growth(start, g
     assert not stage.unfinished()
 
 
+def test_a_join_that_healing_has_delayed_past_its_deadline_is_resumed(start) -> None:
+    stage = start(3, 1, manifest=autoscaled(1, 1, most=4))
+    refusal = Refuses(0, Write.CREATE_NODE, Refuser.FORBIDS)
+    stage.play([refusal, Jobs(0, 3), NodeDeleted(0, 5), ControllersGone(20), Hangs(0, 0)])
+    assert len([host for host in stage.cluster.bought if host.node_pool == "b"]) == 2
+
+
 @pytest.mark.parametrize("status", ["Starting", "Stopping", "Running"])
 def test_a_refused_machine_is_replaced_however_ecs_shows_that_it_hangs(start, monkeypatch, status) -> None:
     stage = start(1, 0)

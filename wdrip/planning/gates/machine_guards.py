@@ -50,10 +50,13 @@ def guard_step(plane: ControlPlane, decision: _Decision) -> _Decision | Act | Wa
     No step touches the machine of a paused Node, and none heals what may only be the effect of an overload.
     """
     spared = spare_paused_nodes(plane.memory, decision)
-    return _guard_act(plane, spared) if isinstance(spared, Act) else spared
+    if not isinstance(spared, Act):
+        return spared
+    return wait_if_blocked(plane, spared) or guard_overload(plane, spared) or spared
 
 
-def _guard_act(plane: ControlPlane, decision: Act) -> Act | Wait:
+def wait_if_blocked(plane: ControlPlane, decision: Act) -> Wait | None:
+    """Return a wait if a fault of the bucket, of joins, of the API server or of ECS blocks the step."""
     if decision.step.traits.needs_bucket and not plane.observation.bucket_reachable:
         return Wait(
             message=f"{decision.step.value} waits: the bucket is unreachable. Another installation may have "
@@ -61,14 +64,13 @@ def _guard_act(plane: ControlPlane, decision: Act) -> Act | Wait:
             until=plane.at + RECHECK_AFTER,
             reason_code=Reason.BUCKET_SILENT,
         )
-    if _depends_on_join(decision) and (why := why_joins_fail(plane.observation, plane.memory)):
+    if _depends_on_join(plane, decision) and (why := why_joins_fail(plane.observation, plane.memory)):
         return Wait(
             message=f"{decision.step.value} waits until machines can join again: {why}",
             until=plane.at + RECHECK_AFTER,
             reason_code=Reason.JOINS_BROKEN,
         )
-    wait = _guard_destructive(plane, decision) if decision.step.traits.destructive else None
-    return wait or guard_overload(plane, decision) or decision
+    return _guard_destructive(plane, decision) if decision.step.traits.destructive else None
 
 
 def _guard_destructive(plane: ControlPlane, decision: Act) -> Wait | None:
@@ -98,8 +100,13 @@ def _guard_destructive(plane: ControlPlane, decision: Act) -> Wait | None:
     )
 
 
-def _depends_on_join(act: Act) -> bool:
+def _depends_on_join(plane: ControlPlane, act: Act) -> bool:
     """True if the step adds or replaces a machine. A removal without a `group` is only a scale-down."""
+    if act.group == MASTERS and act.step in (StepKind.REMOVE_MEMBER, StepKind.DELETE_MACHINE):
+        staying = [master for master in plane.healthy_masters if master.id != act.target.instance_id]
+        if plane.desired_masters and len(staying) >= plane.desired_masters:
+            # A broken master that is also surplus gets no replacement.
+            return False
     return act.step in _JOINS or (act.step.traits.replaces and bool(act.group))
 
 
@@ -240,7 +247,7 @@ def _required_reads(plane: ControlPlane, act: Act) -> Iterator[ApiRead]:
     yield ApiRead.NODES
     if act.target.node_pool:
         yield ApiRead.NODE_POOLS
-    if act.step.traits.replaces and act.group:
+    if act.step.traits.replaces and _depends_on_join(plane, act):
         # The step replaces a machine, so the objects that the new one needs to join must be readable.
         yield ApiRead.JOIN
     if _depends_on_lease(plane, act.target.instance_id):

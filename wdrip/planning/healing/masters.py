@@ -209,7 +209,8 @@ def _prepare_reboot(plane: ControlPlane, master: Master, why: str) -> Act | Wait
     """Return the drain, backup or leader move that must precede a reboot; None if none is needed."""
     if master.node is not None and not plane.was_drained(master.id):
         return master.act(StepKind.DRAIN, why)
-    backup = backup_first(plane, master.id, f"rebooting {master.id}", dead=is_dead(plane, master))
+    reboot, dead = master.act(StepKind.REBOOT, why), is_dead(plane, master)
+    backup = backup_first(plane, master.id, f"rebooting {master.id}", dead=dead, before=reboot)
     return backup or move_leader(plane, master, why)
 
 

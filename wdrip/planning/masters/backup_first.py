@@ -10,7 +10,7 @@ from wdrip.planning.facts import symptoms
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.remediation import CONFIRM_AFTER
 from wdrip.planning.facts.topology import Master
-from wdrip.planning.gates.machine_guards import RECHECK_AFTER
+from wdrip.planning.gates.machine_guards import RECHECK_AFTER, require_reads, wait_if_blocked
 
 MAX_BACKUP_AGE = timedelta(minutes=5)
 """The maximum age of the backup before a change: a restore would lose everything written since."""
@@ -48,13 +48,20 @@ def needs_backup(plane: ControlPlane, subject: str = "", after: datetime | None 
 
 
 def backup_first(
-    plane: ControlPlane, subject: str, change: str, *, dead: bool = False, after: datetime | None = None
+    plane: ControlPlane,
+    subject: str,
+    change: str,
+    *,
+    dead: bool = False,
+    after: datetime | None = None,
+    before: Act | Wait | None = None,
 ) -> Act | Wait | None:
     """Return the backup or wait that must precede `change`; None if there is a fresh backup.
 
     subject: the master to change. Earlier changes to the same master do not make a backup stale.
     dead: the change affects only a member that does not work. That risks little, so the backup has a short
         timeout, and the change goes ahead without it after one failed attempt.
+    before: the step that makes the change. While that must wait, its wait is returned instead of a backup.
     """
     if not needs_backup(plane, subject, after) or (dead and plane.count_failures("", StepKind.BACK_UP)):
         return None
@@ -62,6 +69,12 @@ def backup_first(
         # An attempt would last for half an hour, and nothing would be healed meanwhile.
         message = f"{change} waits for a backup, but the bucket is unreachable"
         return Wait(message=message, until=plane.at + RECHECK_AFTER, reason_code=Reason.BUCKET_SILENT)
+    if isinstance(before, Act):
+        blocked = wait_if_blocked(plane, before) or require_reads(plane, before)
+        before = blocked if isinstance(blocked, Wait) else None
+    if before is not None:
+        # The backup would be repeated every few minutes for as long as the step waits.
+        return before
     until = plane.pause_until("", StepKind.BACK_UP)
     if until is not None:
         return Wait(

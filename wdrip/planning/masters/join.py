@@ -112,7 +112,7 @@ def _remove_learner(plane: ControlPlane, master: Master, why: str) -> Act | Wait
             message=f"learner {master.id} could not be removed; the removal will be retried", until=until
         )
     removal = master.act(StepKind.REMOVE_MEMBER, f"learner {master.id} {why}")
-    return backup_first(plane, "", f"removing learner {master.id}") or removal
+    return backup_first(plane, "", f"removing learner {master.id}", before=removal) or removal
 
 
 def _describe_lag(learner: EtcdMember, members: tuple[EtcdMember, ...]) -> str:
@@ -151,7 +151,7 @@ def plan_attempt(plane: ControlPlane, master: Master, step: StepKind, why: str) 
             message=f"{step.value} failed on {master.id}: {plane.last_error(master.id, step)}", until=until
         )
     if step in (StepKind.JOIN_ETCD, StepKind.PROMOTE_MEMBER):
-        backup = backup_first(plane, master.id, f"{step.value} of {master.id}")
+        backup = backup_first(plane, master.id, f"{step.value} of {master.id}", before=master.act(step, why))
         if backup is not None:
             return backup
     target = master.target

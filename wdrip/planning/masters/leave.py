@@ -56,13 +56,10 @@ def leave_etcd(plane: ControlPlane, leaving: Master, why: str, group: str = "") 
         return step
     if (target := _plan_drain(plane, leaving)) is not None:
         return Act(step=StepKind.DRAIN, target=target, reason=why, group=group)
-    return (
-        backup_first(
-            plane, subject="", change=f"removing {leaving.id} from etcd", dead=is_dead(plane, leaving)
-        )
-        or move_leader(plane, leaving, why)
-        or _remove_member(plane, leaving, why, group)
-    )
+    removal = _remove_member(plane, leaving, why, group)
+    change = f"removing {leaving.id} from etcd"
+    backup = backup_first(plane, "", change, dead=is_dead(plane, leaving), before=removal)
+    return backup or move_leader(plane, leaving, why) or removal
 
 
 def move_leader(plane: ControlPlane, leaving: Master, why: str) -> Act | None:
@@ -203,11 +200,12 @@ def _remove_orphaned_member(plane: ControlPlane, member: EtcdMember, name: str) 
         return breaker_wait
     # A member that responds has a machine, whatever ECS lists.
     dead = member.health is not Health.HEALTHY
-    return backup_first(plane, "", f"removing etcd member {name}", dead=dead) or Act(
+    removal = Act(
         step=StepKind.REMOVE_MEMBER,
         target=Target(instance_id=subject, member_id=member.id),
         reason=f"etcd member {name} has no machine",
     )
+    return backup_first(plane, "", f"removing etcd member {name}", dead=dead, before=removal) or removal
 
 
 def plan_orphaned_node(plane: ControlPlane, gate: Gate = lambda decision: decision) -> Act | Wait | None:

@@ -233,6 +233,38 @@ def test_damaged_join_objects_are_written_again_before_a_machine_is_given_up(sta
     assert len(stage.cluster.bought) <= 1
 
 
+def break_joins(stage: SharedStage) -> None:
+    refusal = Refuses(0, Write.CREATE_CONFIG_MAP, Refuser.IS_DOWN)
+    stage.happen([refusal, KubeadmConfigDamaged(0, deleted=True)])
+
+
+def test_a_scale_down_removes_a_broken_master_although_no_machine_can_join(start) -> None:
+    stage = start(3, 1)
+    break_joins(stage)
+    stage.happen([NodeDeleted(60, 1), Masters(0, 1)])
+    stage.run(30 * MINUTE)
+    assert len(stage.cluster.masters()) == len(stage.sound()) == 1
+    assert stage.cluster.join_objects_error()
+
+
+@pytest.mark.parametrize("work", ["replacement", "join"])
+def test_a_step_that_waits_for_joins_to_work_causes_no_series_of_backups(start, work) -> None:
+    stage = start(3, 1)
+    if work == "join":
+        stage.happen([Masters(0, 5)])
+        stage.run(10 * MINUTE, until=lambda: steps(stage, StepKind.LAUNCH_MASTER))
+    break_joins(stage)
+    if work == "replacement":
+        stage.happen([Breaks(60, 1, StepKind.DELETE_MACHINE, Part.KUBELET)])
+    stage.run(90 * MINUTE)
+    assert stage.unfinished()
+    assert not [line for line in steps(stage, StepKind.BACK_UP) if "before rebooting" not in line]
+
+    stage.send_neighbours_away()
+    stage.run(HOUR)
+    assert not stage.unfinished()
+
+
 @pytest.mark.parametrize(
     ("growth", "write", "refuser"),
     [

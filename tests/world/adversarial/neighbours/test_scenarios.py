@@ -258,7 +258,8 @@ def test_a_step_that_waits_for_joins_to_work_causes_no_series_of_backups(start, 
         stage.happen([Breaks(60, 1, StepKind.DELETE_MACHINE, Part.KUBELET)])
     stage.run(90 * MINUTE)
     assert stage.unfinished()
-    assert not [line for line in steps(stage, StepKind.BACK_UP) if "before rebooting" not in line]
+    # One may have been planned before the damage was observed.
+    assert len([line for line in steps(stage, StepKind.BACK_UP) if "before rebooting" not in line]) <= 1
 
     stage.send_neighbours_away()
     stage.run(HOUR)

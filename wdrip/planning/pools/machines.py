@@ -139,7 +139,7 @@ def measure_setup_time(plane: ControlPlane, pool: str) -> timedelta:
 
 def _may_lack_setup(plane: ControlPlane, machine: MachineState) -> bool:
     """True if the machine's join was interrupted, perhaps before its `postKubeadmCommands`."""
-    if not plane.config.node_setup.extra_time or plane.at >= join_deadline(plane, machine):
+    if not plane.config.node_setup.extra_time or _is_overdue(plane, machine):
         return False
     is_interrupted = not _has_join_ended(plane, machine)
     return is_interrupted and machine.is_confirmed and not plane.is_paused(machine.instance_id)
@@ -156,12 +156,17 @@ def _has_join_ended(plane: ControlPlane, machine: MachineState) -> bool:
     )
 
 
-def _was_delayed(plane: ControlPlane, machine: MachineState) -> bool:
-    """True if recent work on the masters has kept the machine's interrupted join from being resumed."""
-    if plane.at >= join_deadline(plane, machine) + _RESUME_WITHIN or _has_join_ended(plane, machine):
+def _is_overdue(plane: ControlPlane, machine: MachineState) -> bool:
+    """True after the join's deadline, unless recent work on the masters has kept it from being resumed."""
+    deadline = join_deadline(plane, machine)
+    if plane.at < deadline:
         return False
+    if plane.at >= deadline + _RESUME_WITHIN or _has_join_ended(plane, machine):
+        return True
     since = max(machine.created, plane.at - JOIN_DEADLINE)
-    return any(attempt.group == MASTERS and attempt.finished > since for attempt in plane.memory.attempts)
+    # The steps that replace a lost master have no group.
+    others = (attempt for attempt in plane.memory.attempts if attempt.subject != machine.instance_id)
+    return not any(attempt.group in (MASTERS, "") and attempt.finished > since for attempt in others)
 
 
 def _classify_ready(plane: ControlPlane, machine: MachineState) -> str:
@@ -199,11 +204,11 @@ def _classify_not_ready(plane: ControlPlane, machine: MachineState, node: NodeSt
     """Return `joining`, `failed` (the launch did not succeed) or `unhealthy` (left to healing)."""
     launch = plane.memory.last(machine.instance_id, StepKind.GROW_POOLS)
     launch_failed = launch is not None and launch.outcome is Outcome.FAILED
-    overdue = plane.at >= join_deadline(plane, machine)
+    overdue = _is_overdue(plane, machine)
     if node is None:
         if machine.instance_id in plane.memory.joined:
             return "unhealthy"
-        return "failed" if launch_failed or (overdue and not _was_delayed(plane, machine)) else "joining"
+        return "failed" if launch_failed or overdue else "joining"
     if launch is None:
         return "unhealthy" if overdue else "joining"
     # If the Node's Ready condition changed after the launch, the launch's outcome is out of date.

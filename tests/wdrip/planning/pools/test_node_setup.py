@@ -39,6 +39,7 @@ from wdrip.planning.gates.machine_guards import plan_tags
 from wdrip.planning.healing.workers import heal_workers, record_held
 from wdrip.planning.pools.autoscaler.plan import plan_autoscaling
 from wdrip.planning.pools.autoscaler.template import GPU
+from wdrip.planning.pools.machines import classify_machines
 from wdrip.planning.pools.scale import plan_pool
 from wdrip.planning.pools.shrink import list_held
 from wdrip.planning.recovery.settings import merge_settings
@@ -187,3 +188,18 @@ def test_only_another_clusters_backup_adds_setups(uid, revisions):
     target = cluster(edits={"nodeSetup.named.gpu.revision": "own"})
     settings = merge_settings(target, RECORD.model_copy(update={"uid": uid}), encrypted=False, packages=())
     assert settings.applied_to(target).config.node_setup.revisions == revisions
+
+
+@pytest.mark.parametrize("has_node", [True, False])
+def test_a_join_is_resumed_after_its_deadline_if_a_lost_master_has_delayed_it(has_node):
+    late = [machine(1, minutes=60)]
+    memory = Memory(
+        attempts=(
+            attempt("i-master", StepKind.JOIN_CONTROL_PLANE, Outcome.DONE, 1).model_copy(
+                update={"group": ""}
+            ),
+        )
+    )
+    observation = seen([a_pool(1)], late, [ready(late[0])] if has_node else [])
+    found = classify_machines(ControlPlane(observation, memory, RECORD.config), "a")
+    assert found.joining == tuple(late)

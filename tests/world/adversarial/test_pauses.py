@@ -7,7 +7,9 @@ from tests.world.adversarial.history import (
     Breaks,
     Masters,
     NodeDeleted,
+    Part,
     Paused,
+    PausesNode,
     Released,
     Resumed,
     Stage,
@@ -215,3 +217,12 @@ def test_released_machine_of_a_paused_node_is_replaced():
     annotate(stage, stage.cluster.masters()[0])
     stage.play((Released(400, 0),))
     assert StepKind.REMOVE_MEMBER in steps(stage)
+
+
+def test_a_step_that_a_paused_node_holds_causes_no_series_of_backups():
+    stage = Stage(3, 1)
+    stage.happen([Breaks(0, 1, StepKind.REPLACE_SYSTEM_DISK, Part.ETCD)])
+    run_until(stage, "ReplaceSystemDisk")
+    before = steps(stage).count("BackUp")
+    stage.happen([PausesNode(0, 1, 7200)])
+    assert steps(stage).count("BackUp") - before <= 3

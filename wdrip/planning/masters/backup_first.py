@@ -11,6 +11,7 @@ from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.remediation import CONFIRM_AFTER
 from wdrip.planning.facts.topology import Master
 from wdrip.planning.gates.machine_guards import RECHECK_AFTER, require_reads, wait_if_blocked
+from wdrip.planning.gates.pause import spare_paused_nodes
 
 MAX_BACKUP_AGE = timedelta(minutes=5)
 """The maximum age of the backup before a change: a restore would lose everything written since."""
@@ -69,6 +70,8 @@ def backup_first(
         # An attempt would last for half an hour, and nothing would be healed meanwhile.
         message = f"{change} waits for a backup, but the bucket is unreachable"
         return Wait(message=message, until=plane.at + RECHECK_AFTER, reason_code=Reason.BUCKET_SILENT)
+    if before is not None:
+        before = spare_paused_nodes(plane.memory, before)
     if isinstance(before, Act):
         blocked = wait_if_blocked(plane, before) or require_reads(plane, before)
         before = blocked if isinstance(blocked, Wait) else None

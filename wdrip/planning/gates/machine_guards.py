@@ -104,7 +104,7 @@ def _depends_on_join(plane: ControlPlane, act: Act) -> bool:
     """True if the step adds or replaces a machine. A removal without a `group` is only a scale-down."""
     if act.group == MASTERS and act.step in (StepKind.REMOVE_MEMBER, StepKind.DELETE_MACHINE):
         staying = [master for master in plane.healthy_masters if master.id != act.target.instance_id]
-        if plane.desired_masters and len(staying) >= plane.desired_masters:
+        if plane.is_scaling_down and len(staying) >= (plane.desired_masters or 0):
             # A broken master that is also surplus gets no replacement.
             return False
     return act.step in _JOINS or (act.step.traits.replaces and bool(act.group))

@@ -3,7 +3,7 @@
 from datetime import datetime, timedelta
 
 from wdrip.models.api.conditions import Reason
-from wdrip.models.reconcile.decision import Act, Wait
+from wdrip.models.reconcile.decision import Act, Decision, Wait
 from wdrip.models.reconcile.memory import Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts import symptoms
@@ -70,14 +70,9 @@ def backup_first(
         # An attempt would last for half an hour, and nothing would be healed meanwhile.
         message = f"{change} waits for a backup, but the bucket is unreachable"
         return Wait(message=message, until=plane.at + RECHECK_AFTER, reason_code=Reason.BUCKET_SILENT)
-    if before is not None:
-        before = spare_paused_nodes(plane.memory, before)
-    if isinstance(before, Act):
-        blocked = wait_if_blocked(plane, before) or require_reads(plane, before)
-        before = blocked if isinstance(blocked, Wait) else None
-    if before is not None:
+    if before is not None and (wait := _find_wait(plane, before)) is not None:
         # The backup would be repeated every few minutes for as long as the step waits.
-        return before
+        return wait
     until = plane.pause_until("", StepKind.BACK_UP)
     if until is not None:
         return Wait(
@@ -88,3 +83,11 @@ def backup_first(
         )
     seconds = SHORT_BACKUP_SECONDS if dead else None
     return Act(step=StepKind.BACK_UP, reason=f"a backup is required before {change}", seconds=seconds)
+
+
+def _find_wait(plane: ControlPlane, step: Act | Wait) -> Wait | None:
+    """Return why the step cannot run even with a fresh backup; None if it can."""
+    decision: Decision = spare_paused_nodes(plane.memory, step)
+    if isinstance(decision, Act):
+        decision = wait_if_blocked(plane, decision) or require_reads(plane, decision)
+    return decision if isinstance(decision, Wait) else None

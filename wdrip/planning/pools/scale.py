@@ -295,8 +295,11 @@ def _uncordon_while_held(context: PoolContext, decision: Decision) -> Decision |
 
 def _move_before_replacing(context: PoolContext) -> Act | None:
     """Launch the machine for a pending pod's disk before the rollout's next batch, which may take hours."""
+    max_surge, _ = context.limits
+    if context.surplus >= max(max_surge, 1):
+        return None
     # It is no launch of the rollout, which must not stop because that zone is sold out.
-    launch = None if context.surplus else grow.launch_for_disks(replace(context, rollout=Rollout()))
+    launch = grow.launch_for_disks(replace(context, rollout=Rollout()))
     return launch if isinstance(launch, Act) else None
 
 

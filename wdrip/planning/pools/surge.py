@@ -5,7 +5,7 @@ from wdrip.models.observation.cluster import MachineState
 from wdrip.models.reconcile.decision import Act, Decision, StepKind
 from wdrip.planning.facts.system_events import find_near
 from wdrip.planning.facts.topology import describe_machines
-from wdrip.planning.pools import shrink
+from wdrip.planning.pools import grow, shrink
 from wdrip.planning.pools.backoff import find_failed_removals
 from wdrip.planning.pools.context import PoolContext
 from wdrip.planning.pools.machines import find_replacements
@@ -48,10 +48,11 @@ def remove_unused_surge(context: PoolContext) -> Decision | None:
     plane = context.plane
     if context.surplus <= 0 or context.is_shrink_requested:
         return None
+    found = _find_unused(context) or _find_misplaced(context) or _find_in_the_way(context)
     # The surge machines, by the instance id of the old machine that each was going to replace.
     unused = {
         old: new
-        for old, new in (_find_unused(context) or _find_misplaced(context)).items()
+        for old, new in found.items()
         if not plane.is_paused(new.instance_id) and new.zone_id not in context.facts.disk_zones
     }
     if (uncordon := shrink.uncordon_first(context, instance_ids=set(unused))) is not None:
@@ -131,6 +132,23 @@ def _find_misplaced(context: PoolContext) -> dict[str, MachineState]:
         if old.zone_id in uncovered and plane.node_data(old).zonal
         if old.instance_id in failed and new.instance_id not in failed
     }
+
+
+def _find_in_the_way(context: PoolContext) -> dict[str, MachineState]:
+    """Like `_find_unused`, for a surge machine of a failed drain if a pending pod's disk needs its place."""
+    plane, (max_surge, _) = context.plane, context.limits
+    if not context.rollout.is_active or not context.facts.disk_waits or context.surplus < max_surge:
+        return {}
+    if not isinstance(grow.launch_for_disks(context), Act):
+        return {}
+    failed = find_failed_removals(plane.memory)
+    for old, new in pair_replacements(context):
+        drain = plane.memory.last(old.instance_id, StepKind.SHRINK_POOL)
+        # Each surge machine gets one drain, so that a sold-out zone does not cause a series of launches.
+        was_tried = old.instance_id in failed and drain is not None and drain.started > new.created
+        if was_tried and new.instance_id not in failed and new.node_name in context.facts.spare_nodes:
+            return {old.instance_id: new}
+    return {}
 
 
 def _guess_replacements(context: PoolContext) -> dict[str, MachineState]:

@@ -490,6 +490,20 @@ def test_a_resumed_surge_launch_does_not_cost_another_machine(start, monkeypatch
     assert len(stage.cluster.workers(POOL)) == 4
 
 
+@pytest.mark.parametrize("surge", [1, 2, "100%"])
+@pytest.mark.parametrize("mishap", [DeletesNode, Released])
+def test_a_blocked_rollout_replaces_the_lost_machine_in_a_disks_zone(start, mishap, surge):
+    db = Workload("db", POOL, 1, storage=Storage.ZONAL)
+    stage = start(3, db, Workload("large", POOL, 2, millicores=2500, max_unavailable=0))
+    # Its volumes keep the disk's machine from getting a surge machine.
+    queue = Workload("queue", POOL, 1, storage=Storage.HOST_PATH)
+    zone = stage.cluster.workers(POOL)[0].zone
+    stage.happen([Deploys(100, queue), EditsPool(20, surge, 0, cpu=4), mishap(150, 1)])
+    stage.run(HOUR)
+    assert zone in {host.zone for host in stage.cluster.workers(POOL)}
+    assert len(stage.cluster.workers(POOL)) <= 3 + {"100%": 3}.get(surge, surge)
+
+
 def test_a_rollout_keeps_the_last_machine_in_the_zone_of_a_disk_whose_pod_is_not_ready(start):
     stage = start(1, Workload("db", POOL, 1, storage=Storage.ZONAL))
     (host,) = stage.cluster.workers(POOL)

@@ -102,6 +102,9 @@ def _guard_destructive(plane: ControlPlane, decision: Act) -> Wait | None:
 
 def _depends_on_join(plane: ControlPlane, act: Act) -> bool:
     """True if the step adds or replaces a machine. A removal without a `group` is only a scale-down."""
+    if act.step is StepKind.REMOVE_MEMBER and plane.is_etcd_full:
+        # Only a learner leaves a full etcd. Until it has left, nothing can be written to repair the joins.
+        return False
     if act.group == MASTERS and act.step in (StepKind.REMOVE_MEMBER, StepKind.DELETE_MACHINE):
         staying = [master for master in plane.healthy_masters if master.id != act.target.instance_id]
         if plane.is_scaling_down and len(staying) >= (plane.desired_masters or 0):

@@ -6,7 +6,7 @@ import pytest
 
 from tests.world.planes import config
 from tests.world.planned import PlannedCluster
-from wdrip.models.observation.cluster import Observed
+from wdrip.models.observation.cluster import ApiRead, Observed
 from wdrip.models.reconcile.decision import Act, Settled, Wait
 from wdrip.models.reconcile.members import EtcdMember
 from wdrip.models.reconcile.memory import Attempt, Outcome
@@ -18,10 +18,10 @@ GIB = 1024**3
 
 
 def decide_with_sizes(
-    cluster: PlannedCluster, *sizes: tuple[float, float], full: bool = False, minutes: float = 0
+    cluster: PlannedCluster, *sizes: tuple[float, float], full: bool = False, minutes: float = 0, **faults
 ) -> Plan:
     """sizes: GiB of each master's database file, and how much of it is in use. minutes: since the last
-    observation."""
+    observation. faults: other fields of the observation."""
     cluster.advance(timedelta(minutes=minutes))
     seen = cluster.look()
     changes = {
@@ -29,7 +29,7 @@ def decide_with_sizes(
         for master, (size, used) in zip(cluster.masters(), sizes, strict=True)
     }
     members = tuple(member.model_copy(update=changes[member.name]) for member in seen.members or ())
-    observed = Observed(observation=seen.model_copy(update={"members": members}))
+    observed = Observed(observation=seen.model_copy(update={"members": members, **faults}))
     return decide(observed, cluster.memory, config())
 
 
@@ -89,17 +89,20 @@ def test_full_etcd_with_a_dead_member_is_defragmented() -> None:
     assert sorted(order) == sorted(master.id for master in healthy)
 
 
-def test_learner_is_removed_from_a_full_etcd() -> None:
+@pytest.mark.parametrize(
+    "faults", [{}, {"join_problem": "cluster-info is missing"}, {"unreadable": {ApiRead.JOIN: "forbidden"}}]
+)
+def test_learner_is_removed_from_a_full_etcd_even_if_no_machine_can_join(faults) -> None:
     cluster = PlannedCluster.of(2)
     first, learner = cluster.masters()
     for member in cluster.members.values():
         member.learner = member.name == learner.node_name
     cluster.leader = next(id_ for id_, member in cluster.members.items() if not member.learner)
-    backup = decide_with_sizes(cluster, (8, 1), (8, 1), full=True).chosen
+    backup = decide_with_sizes(cluster, (8, 1), (8, 1), full=True, **faults).chosen
     assert isinstance(backup, Act)
     assert backup.step is StepKind.BACK_UP
     cluster.carry_out(backup)
-    removal = decide_with_sizes(cluster, (8, 1), (8, 1), full=True).chosen
+    removal = decide_with_sizes(cluster, (8, 1), (8, 1), full=True, **faults).chosen
     assert isinstance(removal, Act)
     assert (removal.step, removal.target.instance_id) == (StepKind.REMOVE_MEMBER, learner.id)
     cluster.carry_out(removal)

@@ -107,7 +107,10 @@ def _depends_on_join(plane: ControlPlane, act: Act) -> bool:
         return False
     if act.group == MASTERS and act.step in (StepKind.REMOVE_MEMBER, StepKind.DELETE_MACHINE):
         staying = [master for master in plane.healthy_masters if master.id != act.target.instance_id]
-        if plane.is_scaling_down and len(staying) >= (plane.desired_masters or 0):
+        works = any(
+            master.id == act.target.instance_id and master.is_healthy_voter for master in plane.masters
+        )
+        if (plane.is_scaling_down or not works) and 0 < (plane.desired_masters or 0) <= len(staying):
             # A broken master that is also surplus gets no replacement.
             return False
     return act.step in _JOINS or (act.step.traits.replaces and bool(act.group))

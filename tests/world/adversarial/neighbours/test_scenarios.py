@@ -247,6 +247,18 @@ def test_a_scale_down_removes_a_broken_master_although_no_machine_can_join(start
     assert stage.cluster.join_objects_error()
 
 
+def test_a_dead_master_whose_replacement_has_joined_leaves_etcd_although_no_machine_can_join(start) -> None:
+    stage = start(3, 1)
+    old = stage.cluster.masters()[1]
+    stage.happen([NodeDeleted(0, 1)])
+    stage.run(30 * MINUTE, until=lambda: len(stage.sound()) == 4 or steps(stage, StepKind.JOIN_CONTROL_PLANE))
+    break_joins(stage)
+    old.hung = True
+    stage.run(30 * MINUTE)
+    assert len(stage.cluster.voters()) == len(stage.sound()) == 3
+    assert stage.cluster.join_objects_error()
+
+
 @pytest.mark.parametrize("work", ["replacement", "join"])
 def test_a_step_that_waits_for_joins_to_work_causes_no_series_of_backups(start, work) -> None:
     stage = start(3, 1)

@@ -164,7 +164,7 @@ def _group_failed_removals(
     grace = MAX_FAILED_REMOVALS * timedelta(seconds=pool.spec.drain.workload_timeout_seconds)
     first_waits: dict[str, datetime] = {}
     failed: dict[str, list[Attempt]] = {machine.instance_id: [] for machine in machines}
-    for attempt in filter(_is_failed_removal, attempts):
+    for attempt in filter(is_failed_removal, attempts):
         if attempt.known_cause.starting:
             since = first_waits.setdefault(attempt.subject, attempt.finished)
             if attempt.finished < since + grace:
@@ -351,7 +351,7 @@ def _why_removals_fail(final_failures: Sequence[Attempt], replaceable: Sequence[
     return f"{first.subject} could not be removed in {MAX_FAILED_REMOVALS} tries{detail}"
 
 
-def _is_failed_removal(attempt: Attempt) -> bool:
+def is_failed_removal(attempt: Attempt) -> bool:
     """True if a drain or deletion failed, except for a rejected cordon or newly found local volumes."""
     # A rejected cordon evicts nothing.
     cordon_rejected = attempt.not_deletable and attempt.refusal is not None

@@ -5,10 +5,12 @@ from wdrip.models.observation.cluster import MachineState
 from wdrip.models.reconcile.decision import Act, Decision, StepKind
 from wdrip.planning.facts.system_events import find_near
 from wdrip.planning.facts.topology import describe_machines
+from wdrip.planning.gates.machine_guards import guard_step
 from wdrip.planning.pools import grow, shrink
-from wdrip.planning.pools.backoff import find_failed_removals
+from wdrip.planning.pools.backoff import find_failed_removals, find_launch_failures
 from wdrip.planning.pools.context import PoolContext
 from wdrip.planning.pools.machines import find_replacements
+from wdrip.planning.pools.outdated import is_failed_removal
 from wdrip.planning.pools.shrink import report_held
 from wdrip.planning.pools.spec import zones_for
 
@@ -136,17 +138,27 @@ def _find_misplaced(context: PoolContext) -> dict[str, MachineState]:
 
 def _find_in_the_way(context: PoolContext) -> dict[str, MachineState]:
     """Like `_find_unused`, for a surge machine of a failed drain if a pending pod's disk needs its place."""
-    plane, (max_surge, _) = context.plane, context.limits
-    if not context.rollout.is_active or not context.facts.disk_waits or context.surplus < max_surge:
+    plane, facts, (max_surge, _) = context.plane, context.facts, context.limits
+    if not context.rollout.is_active or not facts.disk_waits or context.surplus < max_surge:
         return {}
-    if not isinstance(grow.launch_for_disks(context), Act):
+    launch = grow.launch_for_disks(context)
+    if not isinstance(launch, Act) or not isinstance(guard_step(plane, launch), Act):
         return {}
+    zone = launch.target.launches[0].zone_id
+    has_failed_before = find_launch_failures(
+        context.pool.name, plane.memory, facts.spec_changed, zone
+    ).batches
     failed = find_failed_removals(plane.memory)
     for old, new in pair_replacements(context):
         drain = plane.memory.last(old.instance_id, StepKind.SHRINK_POOL)
-        # Each surge machine gets one drain, so that a sold-out zone does not cause a series of launches.
-        was_tried = old.instance_id in failed and drain is not None and drain.started > new.created
-        if was_tried and new.instance_id not in failed and new.node_name in context.facts.spare_nodes:
+        if old.instance_id not in failed or drain is None or drain.started <= new.created:
+            continue
+        # A sold-out zone costs a machine for each drain. Only drains that count towards a stop limit that.
+        if has_failed_before and not is_failed_removal(drain):
+            continue
+        # The launch needs a spare Node of its own. It may fail, so it must not cost a local volume.
+        is_spare = {new.node_name} < set(facts.spare_nodes) and not plane.may_have_data(new)
+        if is_spare and new.instance_id not in failed:
             return {old.instance_id: new}
     return {}
 

@@ -7,9 +7,16 @@ from datetime import datetime
 from wdrip.models.cluster.digests import pool_digest
 from wdrip.models.observation.cluster import ClusterObservation, NodePoolState
 from wdrip.models.observation.workload import PoolObservation
-from wdrip.models.reconcile.memory import Memory, Outcome, PoolMemory, Stall
+from wdrip.models.reconcile.memory import Memory, Outcome, PoolMemory, Stall, pool_group
 from wdrip.models.reconcile.step_kind import StepKind
+from wdrip.planning.facts.remediation import REMEDIATIONS
 from wdrip.planning.facts.topology import instance_of
+
+MAX_RETRIED_STALLS = 2
+"""How often a machine is drained again because another machine's failure may have made the pods late. In a
+large pool some machine often fails, and each drain for a spec that does not work interrupts a workload."""
+
+_HEALING_STEPS = (*REMEDIATIONS, StepKind.START_MACHINE, StepKind.DELETE_NODE)
 
 
 def update_pools(
@@ -31,7 +38,8 @@ def update_pools(
             before.get(pool.name, PoolMemory()),
             counts[pool.name],
             observation.at,
-            is_drained_lost=_is_drained_lost(memory, observation, pool),
+            has_lost_machine=_is_drained_lost(memory, observation, pool)
+            or _has_other_failed(memory, observation, pool),
         )
         for pool in observation.node_pools
     }
@@ -45,6 +53,23 @@ def _is_drained_lost(memory: Memory, observation: ClusterObservation, pool: Node
     return not was_removed and drained.isdisjoint(machine.instance_id for machine in observation.machines)
 
 
+def _has_other_failed(memory: Memory, observation: ClusterObservation, pool: NodePoolState) -> bool:
+    """True if another machine of the pool was healed or lost after the last drain, which may be retried."""
+    if pool.evicted is None:
+        return False
+    since, drained = pool.evicted.since, {instance_of(node) for node in pool.evicted.nodes}
+    if any(len(memory.tried(instance, (StepKind.UNCORDON,))) > MAX_RETRIED_STALLS for instance in drained):
+        return False
+    attempts = [one for one in memory.attempts if one.group == pool_group(pool.name) and one.finished > since]
+    healed = {one.subject for one in attempts if one.step in _HEALING_STEPS}
+    # The spec may be why a new machine fails.
+    healed -= {one.subject for one in memory.attempts if one.rollout}
+    known = {id_ for id_, one in memory.machines.items() if one.node_pool == pool.name and one.seen >= since}
+    removed = {one.subject for one in attempts if one.step is StepKind.SHRINK_POOL}
+    lost = known - removed - {machine.instance_id for machine in observation.machines}
+    return bool((healed | lost) - drained)
+
+
 def _pool_memory(
     pool: NodePoolState,
     observed: PoolObservation,
@@ -52,7 +77,7 @@ def _pool_memory(
     machines: int,
     at: datetime,
     *,
-    is_drained_lost: bool,
+    has_lost_machine: bool,
 ) -> PoolMemory:
     """Return what to remember about a pool, from this observation and the previous pass's memory (`before`).
 
@@ -82,7 +107,7 @@ def _pool_memory(
         machines=machines,
         ordered_removals=_count_requested_removals(before, limit, machines),
         unready_since=unready_since if observed.workload_wait else None,
-        stall=_update_stall(before.stall, pool, observed, at, is_drained_lost=is_drained_lost),
+        stall=_update_stall(before.stall, pool, observed, at, has_lost_machine=has_lost_machine),
         accepted=observed.accepted,
         disk_zones=observed.disk_zones,
         spot_volumes=observed.spot_volumes,
@@ -119,7 +144,7 @@ def _update_stall(
     observed: PoolObservation,
     at: datetime,
     *,
-    is_drained_lost: bool,
+    has_lost_machine: bool,
 ) -> Stall | None:
     """Return the stall that stops the pool's rollout, or None. before: the stall of the previous pass.
 
@@ -131,7 +156,7 @@ def _update_stall(
     if wait is not None and wait.until is not None and at >= wait.until:
         return Stall(at=evicted.since, message=wait.message)
     # Ready pods alone do not end a stall, because they may be running on the old machine again. They end it
-    # only if they may have been unable to start until that machine was deleted or lost.
-    has_recovered = observed.workloads_ready and (evicted.after_deletion or is_drained_lost)
+    # only if they may have been late because that machine still existed, or because a machine failed.
+    has_recovered = observed.workloads_ready and (evicted.after_deletion or has_lost_machine)
     is_same_drain = before is not None and before.at == evicted.since
     return None if is_same_drain and has_recovered else before

@@ -532,3 +532,22 @@ def test_a_size_that_is_lowered_during_a_launch_is_a_requested_scale_down(start)
         "pool a has 1 of 3 machines",
         "pool a scales down from 3 to 2",
     ]
+
+
+@pytest.mark.parametrize(
+    "failure", [Breaks(100, 2, StepKind.DELETE_MACHINE, Part.KUBELET), Released(100, 2), DeletesNode(100, 2)]
+)
+def test_a_rollout_continues_after_another_machines_failure_has_made_a_workload_late(start, failure):
+    large, web = Workload("large", POOL, 4, millicores=2500), Workload("web", POOL, 2, startup_seconds=200)
+    start(4, large, web).play([EditsPool(0, cpu=4), failure])
+
+
+def test_failing_machines_do_not_restart_the_rollout_of_a_broken_spec_without_end(start):
+    stage = start(8, Workload("web", POOL, 2, needs=Need.CACHED_IMAGE))
+    stage.happen([EditsPool(0, cpu=4)])
+    for which in range(3, 9):
+        stage.happen([Breaks(240, which, StepKind.RESTART_SERVICES, Part.KUBELET)])
+        stage.run(2 * MINUTE)
+    stage.run(HOUR)
+    assert len([line for line in stage.judge.log if "is no longer being replaced" in line]) == 3
+    assert "has stopped" in stage.shown()

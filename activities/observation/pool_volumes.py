@@ -26,7 +26,7 @@ from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.pools import disk_zones
 from wdrip.planning.pools.accepted import for_new_machines
 from wdrip.planning.pools.machines import classify_machines
-from wdrip.planning.pools.spare_nodes import find_spare_nodes
+from wdrip.planning.pools.spare_nodes import find_spare_nodes, find_surplus_nodes
 from wdrip.planning.pools.spot_volumes import list_nodes_to_read, update_spot_volumes
 from wdrip.planning.workloads.scheduling import group_by_node
 from wdrip.planning.workloads.volumes import VolumeLocations
@@ -101,6 +101,7 @@ class _Reader:
             waits = tuple(wait for wait in waits if wait.zone in lost)
         needed_zones = tuple(sorted(zones.union(wait.zone for wait in waits)))
         update = {"disk_waits": waits, "disk_zones": needed_zones, "spare_nodes": spare}
+        update["surplus_nodes"] = find_surplus_nodes(plane, pool, move, spare)
         return facts.model_copy(update=update | {"why_none_is_spare": truncate(why_none)})
 
     def read_spot_volumes(self, pool: str, before: SpotVolumes | None) -> SpotVolumes | None:

@@ -339,6 +339,8 @@ class PoolObservation(_Model):
     """The zones of these pods, until they are scheduled and the pool has its size again."""
     spare_nodes: tuple[str, ...] = ()
     """While there are such zones: the Nodes that can be removed in exchange for a machine there."""
+    surplus_nodes: tuple[str, ...] = ()
+    """While a pod waits: the spare Nodes above the pool's size whose removal leaves another Node spare."""
     why_none_is_spare: Text = ""
     """If there is no such Node: why one of the pool's Nodes must stay."""
     spare_nodes_unknown: Text = ""

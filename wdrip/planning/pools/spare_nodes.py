@@ -38,6 +38,21 @@ def find_spare_nodes(
     return spare, "" if spare else why or "no Ready machine is in another zone"
 
 
+def find_surplus_nodes(
+    plane: ControlPlane, pool: NodePoolState, move: Move, spare: Collection[str]
+) -> tuple[str, ...]:
+    """Return the Nodes for `PoolObservation.surplus_nodes`. Only the newest machines are tried."""
+    active = sorted(
+        classify_machines(plane, pool.name).active, key=lambda one: (one.created, one.instance_id)
+    )
+    newest = [machine.node_name for machine in active[pool.desired :] if machine.node_name in spare]
+    if not move.waits or not newest:
+        return ()
+    search = _Search(plane, pool, move, autoscaled=False, has_surplus=False)
+    others = [machine for machine in active[: pool.desired] if machine.node_name in spare]
+    return tuple(name for name in newest if search.select(others, without=name)[0])
+
+
 class _Search:
     """Checks the machines of one pool."""
 
@@ -57,8 +72,11 @@ class _Search:
             budget for budget in workload.budgets if not any(_selects(budget, pod) for pod in move.waiting)
         ]
 
-    def select(self, machines: Sequence[MachineState]) -> tuple[tuple[str, ...], str]:
-        """Return the spare Nodes of these machines, and why the first of the others must stay."""
+    def select(self, machines: Sequence[MachineState], without: str = "") -> tuple[tuple[str, ...], str]:
+        """Return the spare Nodes of these machines, and why the first of the others must stay.
+
+        without: a Node that is removed too.
+        """
         spare: list[str] = []
         reasons, simulations = [], 0
         for machine in sorted(machines, key=self._rank):
@@ -67,7 +85,7 @@ class _Search:
             why = self._why_protected(machine)
             if not why:
                 simulations += 1
-                why = self._why_pods_cannot_move(machine.node_name)
+                why = self._why_pods_cannot_move([machine.node_name, *filter(None, [without])])
             if why:
                 reasons.append(why)
             else:
@@ -109,8 +127,8 @@ class _Search:
                 return f"PodDisruptionBudget {blocked[0].budget} blocks {blocked[0].pod}"
         return ""
 
-    def _why_pods_cannot_move(self, node: str) -> str:
-        stranded = assess_removal(self._workload, [node]).stranded
+    def _why_pods_cannot_move(self, nodes: Sequence[str]) -> str:
+        stranded = assess_removal(self._workload, nodes).stranded
         return f"pod {stranded[0].pod.full_name} fits on no other Node" if stranded else ""
 
 

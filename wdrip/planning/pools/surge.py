@@ -157,7 +157,7 @@ def _find_in_the_way(context: PoolContext) -> dict[str, MachineState]:
         if has_failed_before and not is_failed_removal(drain):
             continue
         # The launch needs a spare Node of its own. It may fail, so it must not cost a local volume.
-        is_spare = {new.node_name} < set(facts.spare_nodes) and not plane.may_have_data(new)
+        is_spare = new.node_name in facts.surplus_nodes and not plane.may_have_data(new)
         if is_spare and new.instance_id not in failed:
             return {old.instance_id: new}
     return {}

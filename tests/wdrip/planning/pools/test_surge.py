@@ -22,7 +22,7 @@ from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.pools.disk_zones import simulate_move
 from wdrip.planning.pools.scale import plan_pool
-from wdrip.planning.pools.spare_nodes import find_spare_nodes
+from wdrip.planning.pools.spare_nodes import find_spare_nodes, find_surplus_nodes
 from wdrip.planning.workloads.volumes import VolumeLocations
 
 DISK_ZONE = ZONES[1]
@@ -56,7 +56,10 @@ def is_surge_removed(attempts=(LAUNCHED, DRAIN_FAILED), pods=(), volumes=(), **f
     plane = ControlPlane(observation, memory, config(), record(NOW))
     move = simulate_move(plane, pool, Workload(nodes=nodes, pods=(db, *pods), volumes=volumes))
     spare, _ = find_spare_nodes(plane, pool, move, {DISK_ZONE}, autoscaled=False)
-    facts = PoolObservation(disk_waits=move.waits, disk_zones=(DISK_ZONE,), spare_nodes=spare)
+    surplus = find_surplus_nodes(plane, pool, move, spare)
+    facts = PoolObservation(
+        disk_waits=move.waits, disk_zones=(DISK_ZONE,), spare_nodes=spare, surplus_nodes=surplus
+    )
     decision = plan_pool(plane, pool, facts, ZONES)
     return isinstance(decision, Act) and decision.target.instance_ids == (SURGE.instance_id,)
 

@@ -551,3 +551,8 @@ def test_failing_machines_do_not_restart_the_rollout_of_a_broken_spec_without_en
     stage.run(HOUR)
     assert len([line for line in stage.judge.log if "is no longer being replaced" in line]) == 3
     assert "has stopped" in stage.shown()
+
+
+def test_a_surge_machine_stays_if_the_old_machine_is_spare_only_because_of_it(start):
+    stage = start(2, Workload("db", POOL, 2, storage=Storage.ZONAL, max_unavailable=0), masters=3)
+    stage.play([Workers(60, 1), EditsPool(20, 1, 1, cpu=2), DeletesNode(20, 3)])

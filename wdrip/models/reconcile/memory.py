@@ -196,6 +196,8 @@ class Stall(WorkflowState):
     at: AwareDatetime
     """`EvictedWorkloads.since` of their drain."""
     message: Text
+    may_retry: bool = Field(False, exclude_if=lambda may: not may)
+    """True if another machine's failure may be the cause, so that the stall ends when the pods are Ready."""
 
 
 class PoolMemory(WorkflowState):

@@ -38,8 +38,8 @@ def update_pools(
             before.get(pool.name, PoolMemory()),
             counts[pool.name],
             observation.at,
-            has_lost_machine=_is_drained_lost(memory, observation, pool)
-            or _has_other_failed(memory, observation, pool),
+            is_drained_lost=_is_drained_lost(memory, observation, pool),
+            has_other_failed=_has_other_failed(memory, observation, pool),
         )
         for pool in observation.node_pools
     }
@@ -58,7 +58,10 @@ def _has_other_failed(memory: Memory, observation: ClusterObservation, pool: Nod
     if pool.evicted is None:
         return False
     since, drained = pool.evicted.since, {instance_of(node) for node in pool.evicted.nodes}
-    if any(len(memory.tried(instance, (StepKind.UNCORDON,))) > MAX_RETRIED_STALLS for instance in drained):
+    edited = (memory.pools or {}).get(pool.name, PoolMemory()).changed
+    uncordons = (one for id_ in drained for one in memory.tried(id_, (StepKind.UNCORDON,), edited))
+    undone_drains = Counter(one.subject for one in uncordons if one.finished < since)
+    if max(undone_drains.values(), default=0) >= MAX_RETRIED_STALLS:
         return False
     attempts = [one for one in memory.attempts if one.group == pool_group(pool.name) and one.finished > since]
     healed = {one.subject for one in attempts if one.step in _HEALING_STEPS}
@@ -77,7 +80,8 @@ def _pool_memory(
     machines: int,
     at: datetime,
     *,
-    has_lost_machine: bool,
+    is_drained_lost: bool,
+    has_other_failed: bool,
 ) -> PoolMemory:
     """Return what to remember about a pool, from this observation and the previous pass's memory (`before`).
 
@@ -107,7 +111,14 @@ def _pool_memory(
         machines=machines,
         ordered_removals=_count_requested_removals(before, limit, machines),
         unready_since=unready_since if observed.workload_wait else None,
-        stall=_update_stall(before.stall, pool, observed, at, has_lost_machine=has_lost_machine),
+        stall=_update_stall(
+            before.stall,
+            pool,
+            observed,
+            at,
+            is_drained_lost=is_drained_lost,
+            has_other_failed=has_other_failed,
+        ),
         accepted=observed.accepted,
         disk_zones=observed.disk_zones,
         spot_volumes=observed.spot_volumes,
@@ -144,7 +155,8 @@ def _update_stall(
     observed: PoolObservation,
     at: datetime,
     *,
-    has_lost_machine: bool,
+    is_drained_lost: bool,
+    has_other_failed: bool,
 ) -> Stall | None:
     """Return the stall that stops the pool's rollout, or None. before: the stall of the previous pass.
 
@@ -153,10 +165,14 @@ def _update_stall(
     wait, evicted = observed.workload_wait, pool.evicted
     if evicted is None:
         return before
+    is_same_drain = before is not None and before.at == evicted.since
     if wait is not None and wait.until is not None and at >= wait.until:
-        return Stall(at=evicted.since, message=wait.message)
+        may_retry = has_other_failed or (is_same_drain and before is not None and before.may_retry)
+        return Stall(at=evicted.since, message=wait.message, may_retry=may_retry)
+    if before is None or not observed.workloads_ready:
+        return before
     # Ready pods alone do not end a stall, because they may be running on the old machine again. They end it
     # only if they may have been late because that machine still existed, or because a machine failed.
-    has_recovered = observed.workloads_ready and (evicted.after_deletion or has_lost_machine)
-    is_same_drain = before is not None and before.at == evicted.since
-    return None if is_same_drain and has_recovered else before
+    is_explained = evicted.after_deletion or is_drained_lost or has_other_failed
+    # By now, `evicted` may describe the drain of the surge machine.
+    return None if before.may_retry or (is_same_drain and is_explained) else before

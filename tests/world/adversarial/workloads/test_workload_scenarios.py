@@ -10,7 +10,7 @@ from datetime import timedelta
 import pytest
 
 from activities.pools import steps as pool_steps
-from tests.world.adversarial.history import POOL, Breaks, Part, PoolDeleted, Released, Workers
+from tests.world.adversarial.history import POOL, Breaks, Part, PoolDeleted, Released, Stops, Workers
 from tests.world.adversarial.neighbours.history import ListFails, Refuses
 from tests.world.adversarial.neighbours.pods import Need, Storage, Workload
 from tests.world.adversarial.neighbours.refusals import Write
@@ -556,3 +556,7 @@ def test_failing_machines_do_not_restart_the_rollout_of_a_broken_spec_without_en
 def test_a_surge_machine_stays_if_the_old_machine_is_spare_only_because_of_it(start):
     stage = start(2, Workload("db", POOL, 2, storage=Storage.ZONAL, max_unavailable=0), masters=3)
     stage.play([Workers(60, 1), EditsPool(20, 1, 1, cpu=2), DeletesNode(20, 3)])
+
+
+def test_a_rollout_continues_after_another_machines_failure_although_its_surge_machine_was_drained(start):
+    start(4, Workload("web", POOL, 4, startup_seconds=500)).play([EditsPool(0), Stops(200, 3)])

@@ -38,6 +38,7 @@ from wdrip.planning.facts.topology import (
 
 API_DOWN = "api-away"
 STOPPED = "stopped"
+STOPPED_WITHOUT_NODE = "stopped-without-node"
 UNREADY = "unready"
 NODE_MISSING = "node-missing"
 MEMBER_UNHEALTHY = "member-ill"
@@ -359,6 +360,8 @@ def _machine_symptoms(observation: ClusterObservation, joined: frozenset[str]) -
         node = nodes.get(machine.node_name)
         if machine.status == "Stopped":
             yield symptom(STOPPED, machine.instance_id)
+            if node is None and observation.nodes is not None:
+                yield symptom(STOPPED_WITHOUT_NODE, machine.instance_id)
         elif machine.status == "Running" and observation.nodes is not None:
             if node is not None and not is_node_healthy(node, observation.at):
                 yield symptom(UNREADY, machine.instance_id)

@@ -22,6 +22,7 @@ _Decision = TypeVar("_Decision", Act | Wait | Settled, Act | Wait | Settled | Qu
 _TIMED_SYMPTOMS = frozenset(
     {
         symptoms.STOPPED,
+        symptoms.STOPPED_WITHOUT_NODE,
         symptoms.UNREADY,
         symptoms.NODE_MISSING,
         symptoms.MEMBER_UNHEALTHY,

@@ -211,7 +211,7 @@ class _PoolHealer:
             # `plan_pool` reports this.
             return None
         if machine.status == "Stopped":
-            return self._start(machine)
+            return self._replace_on_request(machine) or self._start(machine)
         if not self.plane.nodes_readable or find_refused_join(self.plane, machine):
             # No remediation helps after a rejected join, which `plan_pool` retries.
             return None
@@ -261,6 +261,19 @@ class _PoolHealer:
             if plane.at < last.finished + pause:
                 return None
         return self._act(StepKind.JOIN_WORKER, machine, f"{subject} is held, and may have been repaired")
+
+    def _replace_on_request(self, machine: MachineState) -> Act | Wait | None:
+        """Replace a stopped machine whose Node a user has deleted.
+
+        A start would undo that request, and register the Node again without the user's labels.
+        """
+        plane, subject = self.plane, machine.instance_id
+        since = plane.since(symptoms.STOPPED_WITHOUT_NODE, subject)
+        if since is None or not plane.was_node_deleted(machine) or plane.why_held(machine):
+            return None
+        if plane.at - since < CONFIRM_AFTER:
+            return Wait(message=f"the Node of {subject} does not exist", until=since + CONFIRM_AFTER)
+        return self._replace(machine, None, f"the Node of {subject} was deleted")
 
     def _start(self, machine: MachineState) -> Act | Wait:
         """Start a stopped machine, or replace it once the start has failed too often."""

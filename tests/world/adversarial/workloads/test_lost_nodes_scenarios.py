@@ -86,9 +86,9 @@ def test_a_stopped_worker_that_loses_its_node_with_others_is_held(running):
         stopped = stage.cluster.workers(POOL)[2]
         stage.cluster.in_stock = False
         stops = (3,) if running else (3, 4)
-        stage.happen([*(Stops(0, one) for one in stops), *(NodeDeleted(0, one) for one in stops)])
-        stage.happen([Breaks(0, one, StepKind.RESTART_SERVICES, Part.KUBELET) for one in running])
-        stage.happen([NodeDeleted(0, one) for one in running])
+        faults = [Breaks(0, one, StepKind.RESTART_SERVICES, Part.KUBELET) for one in running]
+        faults += [Stops(0, one) for one in stops]
+        stage.happen([*faults, *(NodeDeleted(0, one) for one in (*stops, *running))])
         stage.run(20 * MINUTE)
         assert stopped.id in stage.loop.memory.held
 

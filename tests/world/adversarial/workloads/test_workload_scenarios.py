@@ -560,3 +560,10 @@ def test_a_surge_machine_stays_if_the_old_machine_is_spare_only_because_of_it(st
 
 def test_a_rollout_continues_after_another_machines_failure_although_its_surge_machine_was_drained(start):
     start(4, Workload("web", POOL, 4, startup_seconds=500)).play([EditsPool(0), Stops(200, 3)])
+
+
+def test_a_stopped_worker_whose_node_a_user_deletes_is_replaced(start):
+    stage = start(3, Workload("db", POOL, 2, storage=Storage.LABELLED))
+    stopped = stage.cluster.workers(POOL)[0]
+    stage.play([Stops(60, 1), DeletesNode(0, 1)])
+    assert stopped.id not in stage.cluster.hosts

@@ -12,7 +12,7 @@ from wdrip.planning.pools.autoscaler.scale_down import MAX_CANDIDATES, why_unsaf
 from wdrip.planning.pools.disk_zones import Move
 from wdrip.planning.pools.drain import order_evictions
 from wdrip.planning.pools.grow import MAX_LAUNCHES
-from wdrip.planning.pools.machines import classify_machines
+from wdrip.planning.pools.machines import classify_machines, find_replacements
 from wdrip.planning.workloads.removal import assess_removal
 from wdrip.planning.workloads.scheduling import CPU, group_by_node, needs_eviction, selects
 from wdrip.planning.workloads.volumes import VolumeLocations, has_consent
@@ -41,16 +41,19 @@ def find_spare_nodes(
 def find_surplus_nodes(
     plane: ControlPlane, pool: NodePoolState, move: Move, spare: Collection[str]
 ) -> tuple[str, ...]:
-    """Return the Nodes for `PoolObservation.surplus_nodes`. Only the newest machines are tried."""
-    active = sorted(
-        classify_machines(plane, pool.name).active, key=lambda one: (one.created, one.instance_id)
-    )
-    newest = [machine.node_name for machine in active[pool.desired :] if machine.node_name in spare]
+    """Return the Nodes for `PoolObservation.surplus_nodes`. Only possible surge machines are tried."""
+    machines = classify_machines(plane, pool.name)
+    newest = sorted(machines.active, key=lambda one: (one.created, one.instance_id))[pool.desired :]
     if not move.waits or not newest:
         return ()
+    surge = {one.node_name for one in (*newest, *find_replacements(plane, machines).values())}
     search = _Search(plane, pool, move, autoscaled=False, has_surplus=False)
-    others = [machine for machine in active[: pool.desired] if machine.node_name in spare]
-    return tuple(name for name in newest if search.select(others, without=name)[0])
+
+    def leaves_spare(name: str) -> bool:
+        others = [one for one in machines.active if one.node_name in spare and one.node_name != name]
+        return bool(search.select(others, without=name)[0])
+
+    return tuple(name for name in spare if name in surge and leaves_spare(name))
 
 
 class _Search:

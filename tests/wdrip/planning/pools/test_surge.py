@@ -40,9 +40,9 @@ def only_on(label, value):
     return (Selector(requirements=(Requirement(key=label, operator="In", values=(value,)),)),)
 
 
-def is_surge_removed(attempts=(LAUNCHED, DRAIN_FAILED), pods=(), volumes=(), **faults):
+def is_surge_removed(attempts=(LAUNCHED, DRAIN_FAILED), pods=(), volumes=(), others=OLD, **faults):
     pool = a_pool(3, strategy={"maxSurge": 1}, drain={"deleteLocalVolumes": True})
-    machines = [*OLD, SURGE]
+    machines = [*others, SURGE]
     nodes = tuple(
         node(one.node_name, labels={ZONE: one.zone_id, HOSTNAME: one.node_name}) for one in machines
     )
@@ -89,3 +89,7 @@ def test_the_surge_machine_stays_if_no_other_machine_could_leave_for_the_disks_m
 
 def test_the_surge_machine_stays_while_no_machine_can_join():
     assert not is_surge_removed(join_problem="cluster-info is missing")
+
+
+def test_the_surge_machine_makes_room_although_the_pool_has_a_newer_machine():
+    assert is_surge_removed(others=[*OLD[:2], machine(5, minutes=20)])

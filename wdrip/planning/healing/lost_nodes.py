@@ -6,13 +6,17 @@ The loss of such a Node is no consent to delete local volumes, even after the ci
 from collections.abc import Sequence
 
 from wdrip.models.observation.cluster import MachineState
-from wdrip.models.reconcile.memory import Memory
+from wdrip.models.reconcile.memory import RETENTION, Memory
+from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts import symptoms
 from wdrip.planning.facts.circuit_breakers import is_tripped
 from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.facts.known_machines import JOIN_DEADLINE
 from wdrip.planning.facts.remediation import CONFIRM_AFTER
 from wdrip.planning.facts.topology import instance_of
 from wdrip.planning.healing.workers import list_pools_without_nodes
+
+_JOINS = (StepKind.GROW_POOLS, StepKind.JOIN_WORKER, StepKind.JOIN_CONTROL_PLANE)
 
 _MASTERS = ""
 """A master's `node_pool`."""
@@ -33,11 +37,27 @@ def record_lost_nodes(plane: ControlPlane) -> Memory:
         # A user has probably deleted the Node of a broken machine, but that guess must not cost any data.
         and (plane.may_have_data(machine) or not plane.was_broken_before_node_loss(machine.instance_id))
     ]
+    if _has_registered_again(plane):
+        # The others may have lost their Nodes too since the last pass. Only a stopped machine still shows it.
+        stopped = (machine.instance_id for machine in missing)
+        lost += [id_ for id_ in stopped if plane.since(symptoms.STOPPED_WITHOUT_NODE, id_) == plane.at]
     if groups or all(master.machine in missing for master in plane.masters):
         lost += [
             machine.instance_id for machine in observation.retired if machine.node_name not in plane.nodes
         ]
     return memory.model_copy(update={"lost_nodes": tuple(sorted({*memory.lost_nodes, *lost}))})
+
+
+def _has_registered_again(plane: ControlPlane) -> bool:
+    """True if a Node was created recently, long after its machine, and not by a join of wdrip."""
+    for machine in plane.observation.machines:
+        node = plane.nodes.get(machine.node_name)
+        if node is None or node.created is None:
+            continue
+        is_new = node.created > max(machine.created + JOIN_DEADLINE, plane.at - RETENTION)
+        if is_new and not plane.memory.tried(machine.instance_id, _JOINS, node.created):
+            return True
+    return False
 
 
 def _list_empty(plane: ControlPlane) -> tuple[str, ...]:

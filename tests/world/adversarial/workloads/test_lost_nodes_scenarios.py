@@ -93,6 +93,21 @@ def test_a_stopped_worker_that_loses_its_node_with_others_is_held(running):
         assert stopped.id in stage.loop.memory.held
 
 
+def test_a_stopped_worker_is_started_if_the_others_have_registered_again_between_two_passes():
+    with start(POOL, 4) as stage:
+        cluster = stage.cluster
+        stage.run(15 * MINUTE)
+        stopped, *running = cluster.workers(POOL)
+        stopped.status = "Stopped"
+        for host in (stopped, *running):
+            cluster.delete_node(host.node_name)
+        for host in running:
+            cluster.add_node(host.id)
+            cluster.nodes[host.node_name].ready = True
+        stage.run(10 * MINUTE)
+        assert (stopped.id in cluster.hosts, stopped.status) == (True, "Running")
+
+
 @pytest.mark.parametrize("pool", ["", POOL], ids=["masters", "pool"])
 def test_an_earlier_restart_does_not_turn_the_loss_of_many_nodes_into_consent(pool):
     with start(pool) as stage:

@@ -26,6 +26,7 @@ HARMLESS = {
         *("Memory.credentials", "Memory.credentials_changed", "Memory.loads", "Memory.network_check"),
         *("Memory.shortfalls", "PoolMemory.accepted", "PoolMemory.disk_zones", "PoolMemory.spot_volumes"),
         *("Memory.empty_machines", "Memory.lost_volumes", "Memory.machines_with_data"),
+        "Memory.registrations",
         *("Memory.paused_unlisted", "Memory.unseen_since_recovery", "Stall.may_retry"),
     ),
     "The release never reads it, and deletes it with the backups.": (

@@ -357,6 +357,8 @@ class Memory(WorkflowState):
     lost_nodes: tuple[str, ...] = Field((), exclude_if=lambda lost: not lost)
     """Instance ids of known machines without a Node that no user is known to have deleted: wdrip deleted
     it because the machine seemed gone, it disappeared together with many others, or a backup lacked it."""
+    registrations: dict[str, AwareDatetime] = Field(default_factory=dict, exclude_if=lambda times: not times)
+    """The creation time of each machine's Node when the Nodes were last read, by instance id."""
     resumed: dict[str, AwareDatetime] = Field(default_factory=dict)
     """When pauses ended within the last hour, by instance id; the cluster's has the empty key."""
     system_events: SystemEvents | None = Field(None, exclude_if=lambda events: events is None)

@@ -4,19 +4,16 @@ The loss of such a Node is no consent to delete local volumes, even after the ci
 """
 
 from collections.abc import Sequence
+from datetime import datetime
 
 from wdrip.models.observation.cluster import MachineState
-from wdrip.models.reconcile.memory import RETENTION, Memory
-from wdrip.models.reconcile.step_kind import StepKind
+from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.facts import symptoms
 from wdrip.planning.facts.circuit_breakers import is_tripped
 from wdrip.planning.facts.control_plane import ControlPlane
-from wdrip.planning.facts.known_machines import JOIN_DEADLINE
 from wdrip.planning.facts.remediation import CONFIRM_AFTER
 from wdrip.planning.facts.topology import instance_of
 from wdrip.planning.healing.workers import list_pools_without_nodes
-
-_JOINS = (StepKind.GROW_POOLS, StepKind.JOIN_WORKER, StepKind.JOIN_CONTROL_PLANE)
 
 _MASTERS = ""
 """A master's `node_pool`."""
@@ -25,7 +22,9 @@ _MASTERS = ""
 def record_lost_nodes(plane: ControlPlane) -> Memory:
     """Return the memory with the machines that lost their Nodes together. Call it after `refresh_memory`."""
     observation = plane.observation
-    memory = plane.memory.model_copy(update={"empty_machines": _list_empty(plane)})
+    memory = plane.memory.model_copy(
+        update={"empty_machines": _list_empty(plane), "registrations": _list_registrations(plane)}
+    )
     missing = [machine for machine in observation.machines if _lacks_node(plane, machine)]
     if not missing:
         return memory
@@ -37,10 +36,6 @@ def record_lost_nodes(plane: ControlPlane) -> Memory:
         # A user has probably deleted the Node of a broken machine, but that guess must not cost any data.
         and (plane.may_have_data(machine) or not plane.was_broken_before_node_loss(machine.instance_id))
     ]
-    if _has_registered_again(plane):
-        # The others may have lost their Nodes too since the last pass. Only a stopped machine still shows it.
-        stopped = (machine.instance_id for machine in missing)
-        lost += [id_ for id_ in stopped if plane.since(symptoms.STOPPED_WITHOUT_NODE, id_) == plane.at]
     if groups or all(master.machine in missing for master in plane.masters):
         lost += [
             machine.instance_id for machine in observation.retired if machine.node_name not in plane.nodes
@@ -48,16 +43,18 @@ def record_lost_nodes(plane: ControlPlane) -> Memory:
     return memory.model_copy(update={"lost_nodes": tuple(sorted({*memory.lost_nodes, *lost}))})
 
 
-def _has_registered_again(plane: ControlPlane) -> bool:
-    """True if a Node was created recently, long after its machine, and not by a join of wdrip."""
-    for machine in plane.observation.machines:
-        node = plane.nodes.get(machine.node_name)
-        if node is None or node.created is None:
-            continue
-        is_new = node.created > max(machine.created + JOIN_DEADLINE, plane.at - RETENTION)
-        if is_new and not plane.memory.tried(machine.instance_id, _JOINS, node.created):
-            return True
-    return False
+def _list_registrations(plane: ControlPlane) -> dict[str, datetime]:
+    """Return `Memory.registrations`."""
+    if not plane.nodes_readable:
+        return plane.memory.registrations
+    nodes = {one.instance_id: plane.nodes.get(one.node_name) for one in plane.observation.machines}
+    return {id_: node.created for id_, node in nodes.items() if node and node.created}
+
+
+def _find_registered_again(plane: ControlPlane) -> set[str]:
+    """Return the ids of the machines whose Nodes disappeared and returned since the Nodes were last read."""
+    before = plane.memory.registrations
+    return {id_ for id_, created in _list_registrations(plane).items() if before.get(id_, created) != created}
 
 
 def _list_empty(plane: ControlPlane) -> tuple[str, ...]:
@@ -97,7 +94,7 @@ def _find_vanished(plane: ControlPlane) -> dict[str, str]:
 def _find_affected_groups(plane: ControlPlane, without_node: Sequence[MachineState]) -> set[str]:
     """Return the pools, and `_MASTERS`, that lack so many Nodes that a user is unlikely to be the cause."""
     vanished, held = _find_vanished(plane), set(plane.memory.held)
-    missing = {*vanished, *(machine.instance_id for machine in without_node)}
+    missing = {*vanished, *_find_registered_again(plane), *(machine.instance_id for machine in without_node)}
     # A held machine that lost its Node long ago says nothing about this loss.
     missing -= held.intersection(plane.memory.lost_nodes)
     # Unlike in a circuit breaker, stopped machines and those in a disrupted zone count too.

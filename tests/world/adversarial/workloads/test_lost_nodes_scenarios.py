@@ -93,19 +93,59 @@ def test_a_stopped_worker_that_loses_its_node_with_others_is_held(running):
         assert stopped.id in stage.loop.memory.held
 
 
-def test_a_stopped_worker_is_started_if_the_others_have_registered_again_between_two_passes():
+def register_again(cluster, *hosts):
+    """Replace the machines' Nodes so quickly that no pass observes their absence."""
+    for host in hosts:
+        cluster.delete_node(host.node_name)
+        cluster.add_node(host.id)
+        cluster.nodes[host.node_name].ready = True
+
+
+@pytest.mark.parametrize("hours", [0, 25], ids=["at once", "wdrip is down for a day"])
+def test_a_stopped_worker_is_started_if_the_others_have_registered_again_between_two_passes(hours):
     with start(POOL, 4) as stage:
         cluster = stage.cluster
         stage.run(15 * MINUTE)
         stopped, *running = cluster.workers(POOL)
         stopped.status = "Stopped"
-        for host in (stopped, *running):
-            cluster.delete_node(host.node_name)
-        for host in running:
-            cluster.add_node(host.id)
-            cluster.nodes[host.node_name].ready = True
+        cluster.delete_node(stopped.node_name)
+        register_again(cluster, *running)
+        stage.pass_time(hours * 3600)
         stage.run(10 * MINUTE)
         assert (stopped.id in cluster.hosts, stopped.status) == (True, "Running")
+
+
+def test_a_stopped_worker_is_started_if_the_others_register_again_while_its_nodes_loss_is_confirmed():
+    with start(POOL, 4) as stage:
+        cluster = stage.cluster
+        stage.run(15 * MINUTE)
+        stopped, *running = cluster.workers(POOL)
+        stopped.status = "Stopped"
+        cluster.delete_node(stopped.node_name)
+        stage.later(5, lambda: register_again(cluster, *running))
+        stage.run(10 * MINUTE)
+        assert (stopped.id in cluster.hosts, stopped.status) == (True, "Running")
+
+
+def test_a_worker_with_a_broken_kubelet_is_held_if_the_others_have_registered_again_between_two_passes():
+    with start(POOL, 4) as stage:
+        stage.run(15 * MINUTE)
+        broken, *running = stage.cluster.workers(POOL)
+        stage.later(5, lambda: register_again(stage.cluster, *running))
+        lose_nodes(stage, 1)
+        stage.run(30 * MINUTE)
+        assert stage.loop.memory.held == (broken.id,)
+
+
+def test_a_held_workers_node_can_be_deleted_although_other_nodes_registered_again_earlier():
+    with start(POOL, 4) as stage:
+        stage.run(15 * MINUTE)
+        register_again(stage.cluster, *stage.cluster.workers(POOL)[1:])
+        held = hold(stage, stopped=True)
+        stage.judge.deleted_nodes.add(held.node_name)
+        stage.cluster.delete_node(held.node_name)
+        stage.run(10 * MINUTE)
+        assert held.id not in stage.cluster.hosts
 
 
 @pytest.mark.parametrize("pool", ["", POOL], ids=["masters", "pool"])

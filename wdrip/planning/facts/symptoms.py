@@ -241,9 +241,9 @@ def _update_lost_nodes(
     if observation.nodes is None:
         return tuple(sorted(lost))
     nodes = nodes_by_name(observation)
-    listed = {one.instance_id: one.node_name for one in observation.machines}
-    listed |= {one.instance_id: one.node_name for one in observation.retired}
-    nodeless = (instance for instance, node_name in listed.items() if node_name not in nodes)
+    listed = {one.instance_id: nodes.get(one.node_name) for one in observation.machines}
+    listed |= {one.instance_id: one.node for one in observation.retired}
+    nodeless = (instance for instance, node in listed.items() if node is None)
     still_lost = {id_ for id_ in nodeless if id_ in lost or memory.last(id_, StepKind.DELETE_NODE)}
     # ECS may have omitted a machine from its list by mistake.
     return tuple(sorted(still_lost | (lost.intersection(joined) - listed.keys())))

@@ -26,9 +26,7 @@ def record_lost_nodes(plane: ControlPlane) -> Memory:
         update={"empty_machines": _list_empty(plane), "registrations": _list_registrations(plane)}
     )
     missing = [machine for machine in observation.machines if _lacks_node(plane, machine)]
-    if not missing:
-        return memory
-    groups = _find_affected_groups(plane, missing)
+    groups = _find_affected_groups(plane, missing) if missing else set()
     lost = [
         machine.instance_id
         for machine in missing
@@ -36,10 +34,13 @@ def record_lost_nodes(plane: ControlPlane) -> Memory:
         # A user has probably deleted the Node of a broken machine, but that guess must not cost any data.
         and (plane.may_have_data(machine) or not plane.was_broken_before_node_loss(machine.instance_id))
     ]
-    if groups or all(master.machine in missing for master in plane.masters):
-        lost += [
-            machine.instance_id for machine in observation.retired if machine.node_name not in plane.nodes
-        ]
+    # Nobody has seen how many Nodes were missing at once, so a loss is assumed wherever data is at stake.
+    was_unobserved = _has_registered_again(plane)
+    if was_unobserved:
+        lost += [machine.instance_id for machine in missing if plane.may_have_data(machine)]
+    lacks_masters = bool(missing) and all(master.machine in missing for master in plane.masters)
+    if groups or lacks_masters or was_unobserved:
+        lost += [machine.instance_id for machine in observation.retired if machine.node is None]
     return memory.model_copy(update={"lost_nodes": tuple(sorted({*memory.lost_nodes, *lost}))})
 
 
@@ -51,10 +52,10 @@ def _list_registrations(plane: ControlPlane) -> dict[str, datetime]:
     return {id_: node.created for id_, node in nodes.items() if node and node.created}
 
 
-def _find_registered_again(plane: ControlPlane) -> set[str]:
-    """Return the ids of the machines whose Nodes disappeared and returned since the Nodes were last read."""
+def _has_registered_again(plane: ControlPlane) -> bool:
+    """True if a Node has disappeared and returned since the Nodes were last read."""
     before = plane.memory.registrations
-    return {id_ for id_, created in _list_registrations(plane).items() if before.get(id_, created) != created}
+    return any(before.get(id_, created) != created for id_, created in _list_registrations(plane).items())
 
 
 def _list_empty(plane: ControlPlane) -> tuple[str, ...]:
@@ -94,7 +95,7 @@ def _find_vanished(plane: ControlPlane) -> dict[str, str]:
 def _find_affected_groups(plane: ControlPlane, without_node: Sequence[MachineState]) -> set[str]:
     """Return the pools, and `_MASTERS`, that lack so many Nodes that a user is unlikely to be the cause."""
     vanished, held = _find_vanished(plane), set(plane.memory.held)
-    missing = {*vanished, *_find_registered_again(plane), *(machine.instance_id for machine in without_node)}
+    missing = {*vanished, *(machine.instance_id for machine in without_node)}
     # A held machine that lost its Node long ago says nothing about this loss.
     missing -= held.intersection(plane.memory.lost_nodes)
     # Unlike in a circuit breaker, stopped machines and those in a disrupted zone count too.

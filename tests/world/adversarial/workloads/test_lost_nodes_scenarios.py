@@ -101,15 +101,17 @@ def register_again(cluster, *hosts):
         cluster.nodes[host.node_name].ready = True
 
 
-@pytest.mark.parametrize("hours", [0, 25], ids=["at once", "wdrip is down for a day"])
-def test_a_stopped_worker_is_started_if_the_others_have_registered_again_between_two_passes(hours):
-    with start(POOL, 4) as stage:
+@pytest.mark.parametrize(
+    ("others", "hours"), [(4, 0), (1, 0), (4, 25)], ids=["all", "one of five", "wdrip is down for a day"]
+)
+def test_a_stopped_worker_is_started_if_others_have_registered_again_between_two_passes(others, hours):
+    with start(POOL, 5) as stage:
         cluster = stage.cluster
         stage.run(15 * MINUTE)
         stopped, *running = cluster.workers(POOL)
         stopped.status = "Stopped"
         cluster.delete_node(stopped.node_name)
-        register_again(cluster, *running)
+        register_again(cluster, *running[:others])
         stage.pass_time(hours * 3600)
         stage.run(10 * MINUTE)
         assert (stopped.id in cluster.hosts, stopped.status) == (True, "Running")
@@ -160,14 +162,41 @@ def test_an_earlier_restart_does_not_turn_the_loss_of_many_nodes_into_consent(po
         assert before <= stage.cluster.hosts.keys()
 
 
+def hold_master(stage):
+    """Break the third master, and return it once it is replaced and held."""
+    former = stage.cluster.masters()[2]
+    stage.happen([Breaks(0, 2, StepKind.DELETE_MACHINE, Part.ETCD)])
+    stage.run(180 * MINUTE, until=lambda: former not in stage.cluster.masters() and len(stage.sound()) == 3)
+    assert former not in stage.cluster.masters()
+    return former
+
+
+def test_a_former_master_stays_held_if_the_masters_have_registered_again_between_two_passes():
+    with start("") as stage:
+        former = hold_master(stage)
+        stage.run(2 * MINUTE)
+        stage.cluster.delete_node(former.node_name)
+        register_again(stage.cluster, *stage.cluster.masters())
+        stage.run(10 * MINUTE)
+        assert former.id in stage.cluster.hosts
+
+
+def test_a_former_masters_node_can_be_deleted_although_other_nodes_were_lost_earlier():
+    with start("") as stage:
+        former = hold_master(stage)
+        stage.happen([Breaks(0, one, StepKind.RESTART_SERVICES, Part.KUBELET) for one in range(3)])
+        for master in stage.cluster.masters():
+            stage.cluster.delete_node(master.node_name)
+        stage.run(30 * MINUTE)
+        stage.judge.deleted_nodes.add(former.node_name)
+        stage.cluster.delete_node(former.node_name)
+        stage.run(10 * MINUTE)
+        assert former.id not in stage.cluster.hosts
+
+
 def test_a_former_master_stays_held_if_its_node_disappears_with_those_of_the_masters():
     with start("") as stage:
-        former = stage.cluster.masters()[2]
-        stage.happen([Breaks(0, 2, StepKind.DELETE_MACHINE, Part.ETCD)])
-        stage.run(
-            180 * MINUTE, until=lambda: former not in stage.cluster.masters() and len(stage.sound()) == 3
-        )
-        assert former not in stage.cluster.masters()
+        former = hold_master(stage)
         stage.happen([Breaks(0, one, StepKind.RESTART_SERVICES, Part.KUBELET) for one in range(3)])
         for name in list(stage.cluster.nodes):
             stage.cluster.delete_node(name)

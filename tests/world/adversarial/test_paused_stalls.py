@@ -172,6 +172,15 @@ def test_users_learn_what_helps_if_a_paused_master_takes_the_api_server_down():
     stage.play([])
 
 
+def test_a_pool_that_is_short_stalls_while_a_paused_master_takes_the_api_server_down():
+    with SharedStage(1, 1) as stage:
+        PausesNode(0, 0, 4000).happen(stage)
+        stage.cluster.in_stock = False
+        stalls = list_stalls(stage, Workers(0, 2), Hangs(300, 0))
+    assert "reboot it in the ECS console" in stalls.pop(f"nodepool/{POOL}")
+    assert not stalls
+
+
 def test_the_quorum_is_not_called_lost_while_a_paused_master_has_not_been_restarted():
     stage = Stage(3, 0)
     PausesNode(0, 1, 4000).happen(stage)

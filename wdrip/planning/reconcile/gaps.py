@@ -192,7 +192,14 @@ def _list_unmeasured(plane: ControlPlane, plan: Plan, of_masters: Sequence[Gap])
     if only_pools_hidden or all(is_node_pause(gap.decision) for gap in of_masters):
         subjects.add(CLUSTER)
     decision = reads if only_pools_hidden else _look_past_pause(plan.chosen, reads)
-    return [Gap(subject, decision, is_measured=False) for subject in sorted(subjects)]
+    of_pools = decision
+    if isinstance(decision, Wait) and is_node_pause(decision):
+        # A paused master that takes the API server down does not pause the pools, so their time goes on.
+        of_pools = Wait(message=decision.message, reason_code=Reason.API_UNREACHABLE)
+    return [
+        Gap(subject, of_pools if subject.startswith(NODE_POOL) else decision, is_measured=False)
+        for subject in sorted(subjects)
+    ]
 
 
 def _measure_masters(plane: ControlPlane, decision: Decision) -> Gap:

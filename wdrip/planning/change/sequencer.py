@@ -184,8 +184,8 @@ class _Stage:
         """Return the last error if MAX_TRIES turns in a row have failed. A rejected request is retried."""
         since = self.change.ended or self.change.stage_started
         attempts = self.plane.memory.tried("", (StepKind.RUN_STAGE,), since)[-MAX_TRIES:]
-        failures = [attempt for attempt in attempts if attempt.outcome is Outcome.FAILED]
-        return failures[-1].detail if len(failures) == MAX_TRIES and not failures[-1].refusal else ""
+        failures = [one for one in attempts if one.outcome is Outcome.FAILED and not one.refusal]
+        return failures[-1].detail if len(failures) == MAX_TRIES else ""
 
     def _give_up(self, why: str) -> Act:
         """Stop the change, or end its rollback. The next change completes what is left."""
@@ -221,7 +221,8 @@ class _Stage:
         if self.change.phase is ChangePhase.STOPPING or awaits_user:
             return ""
         attempts = self.plane.memory.tried(position, (StepKind.RUN_STAGE,))
-        failures = sum(attempt.outcome is Outcome.FAILED for attempt in attempts)
+        counted = (attempt for attempt in attempts if not (retries_refusals and attempt.refusal))
+        failures = sum(attempt.outcome is Outcome.FAILED for attempt in counted)
         # Do not retry UpdateStack: each attempt with a wrong allow-list locks clients out for a minute.
         limit = 1 if self.stage.kind is StageKind.UPDATE_STACK else MAX_TRIES
         return self.plane.last_error(position, StepKind.RUN_STAGE) if failures >= limit else ""

@@ -243,19 +243,24 @@ class ClusterFacts:
 
     def count_failures(self, subject: str, step: StepKind) -> int:
         """Count the step's recent failures on the subject since its last success."""
+        return len(self._list_failures(subject, step))
+
+    def _list_failures(self, subject: str, step: StepKind) -> list[Attempt]:
         period = RECENT
         if step in retries.SETUP_STEPS:
             # Look further back, or the first failure of a slow node set-up would expire before the last try.
             # The time is doubled because the attempts of two masters may alternate.
             period += 2 * MAX_TRIES * self.config.node_setup.extra_time
-        return retries.count_failures(self.memory, subject, step, self.at, period)
+        return retries.list_failures(self.memory, subject, step, self.at, period)
 
     def has_given_up(self, subject: str, step: StepKind) -> bool:
         """True if the step has failed MAX_TRIES times on the subject.
 
         False while a webhook or a policy rejects the step, because a replacement would be rejected too.
+        Rejected attempts do not count afterwards either.
         """
-        return self.count_failures(subject, step) >= MAX_TRIES and self.last_refusal(subject, step) is None
+        failures = sum(attempt.refusal is None for attempt in self._list_failures(subject, step))
+        return failures >= MAX_TRIES and self.last_refusal(subject, step) is None
 
     def last_refusal(self, subject: str, step: StepKind) -> Refusal | None:
         """Return what (a webhook, policy, quota...) rejected the step's last attempt on the subject."""

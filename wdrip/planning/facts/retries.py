@@ -1,9 +1,10 @@
 """When a failed step may be retried, and how often at most."""
 
 from datetime import datetime, timedelta
+from itertools import takewhile
 
 from wdrip.models.base.refusal import Refusal
-from wdrip.models.reconcile.memory import Memory, Outcome
+from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 
 FIRST_PAUSE = timedelta(seconds=30)
@@ -23,16 +24,19 @@ JOIN_GRACE = timedelta(minutes=5)
 """A Node that has just joined is NotReady until its pod network is there."""
 
 
+def list_failures(
+    memory: Memory, subject: str, step: StepKind, at: datetime, period: timedelta = RECENT
+) -> list[Attempt]:
+    """Return the step's recent failures on the subject since its last success, newest first."""
+    attempts = reversed(memory.tried(subject, (step,), at - period))
+    return list(takewhile(lambda attempt: attempt.outcome is not Outcome.DONE, attempts))
+
+
 def count_failures(
     memory: Memory, subject: str, step: StepKind, at: datetime, period: timedelta = RECENT
 ) -> int:
     """Count the step's recent failures on the subject since its last success."""
-    count = 0
-    for attempt in reversed(memory.tried(subject, (step,), at - period)):
-        if attempt.outcome is Outcome.DONE:
-            break
-        count += 1
-    return count
+    return len(list_failures(memory, subject, step, at, period))
 
 
 def last_refusal(memory: Memory, subject: str, step: StepKind) -> Refusal | None:

@@ -225,6 +225,9 @@ def test_turn_that_a_webhook_refuses_is_retried():
     for _ in range(5):
         refused = switching.step('admission webhook "policy.example.com" denied the request: no')
     assert refused.step is StepKind.RUN_STAGE
+    # The refusals have used up none of the three tries.
+    steps = [switching.step("it broke").step for _ in range(4)]
+    assert steps == [*[StepKind.RUN_STAGE] * 3, StepKind.STOP_CHANGE]
 
 
 @pytest.mark.parametrize("obstacle", ["unready", "failing"])

@@ -125,6 +125,10 @@ def test_action_that_a_webhook_refuses_is_retried():
     world, record = PlannedCluster.of(3), upgrading(StageKind.UPDATE_ADDONS)
     for _ in range(6):
         fail_next(world, record, StepKind.RUN_STAGE, REFUSAL)
+    # The refusals have used up none of the three tries.
+    for _ in range(3):
+        fail_next(world, record, StepKind.RUN_STAGE, "it broke")
+    assert next_step(world, record).step is StepKind.STOP_CHANGE
 
 
 def test_secret_that_a_webhook_protects_stops_the_change():

@@ -318,6 +318,12 @@ def test_a_machine_that_dies_after_a_refused_join_does_not_block_growth(start, g
     assert not stage.unfinished()
 
 
+def test_refused_joins_use_up_none_of_a_masters_tries(start) -> None:
+    stage = start(1, 3)
+    stage.play([Refuses(60, Write.CREATE_NODE, Refuser.DENIES), Masters(0, 3), ControllersGone(400)])
+    assert len(stage.cluster.bought) == 2
+
+
 def test_a_join_that_healing_has_delayed_past_its_deadline_is_resumed(start) -> None:
     stage = start(3, 1, manifest=autoscaled(1, 1, most=4))
     refusal = Refuses(0, Write.CREATE_NODE, Refuser.FORBIDS)

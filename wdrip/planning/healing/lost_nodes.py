@@ -27,6 +27,9 @@ def record_lost_nodes(plane: ControlPlane) -> Memory:
     )
     missing = [machine for machine in observation.machines if _lacks_node(plane, machine)]
     groups = _find_affected_groups(plane, missing) if missing else set()
+    if _has_registered_again(plane):
+        # No pass has seen how many Nodes were missing at once, so any group may be affected.
+        groups = {_MASTERS, *plane.machines_by_pool}
     lost = [
         machine.instance_id
         for machine in missing
@@ -34,12 +37,8 @@ def record_lost_nodes(plane: ControlPlane) -> Memory:
         # A user has probably deleted the Node of a broken machine, but that guess must not cost any data.
         and (plane.may_have_data(machine) or not plane.was_broken_before_node_loss(machine.instance_id))
     ]
-    # Nobody has seen how many Nodes were missing at once, so a loss is assumed wherever data is at stake.
-    was_unobserved = _has_registered_again(plane)
-    if was_unobserved:
-        lost += [machine.instance_id for machine in missing if plane.may_have_data(machine)]
     lacks_masters = bool(missing) and all(master.machine in missing for master in plane.masters)
-    if groups or lacks_masters or was_unobserved:
+    if groups or lacks_masters:
         lost += [machine.instance_id for machine in observation.retired if machine.node is None]
     return memory.model_copy(update={"lost_nodes": tuple(sorted({*memory.lost_nodes, *lost}))})
 

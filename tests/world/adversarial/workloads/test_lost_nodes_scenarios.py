@@ -117,6 +117,20 @@ def test_a_stopped_worker_is_started_if_others_have_registered_again_between_two
         assert (stopped.id in cluster.hosts, stopped.status) == (True, "Running")
 
 
+def test_a_stopped_worker_is_started_if_all_volumes_were_lost_when_the_others_registered_again():
+    with start(POOL, 4) as stage:
+        cluster = stage.cluster
+        stage.run(15 * MINUTE)
+        stopped, *running = cluster.workers(POOL)
+        stopped.status, cluster.workloads = "Stopped", type(cluster.workloads)()
+        for host in (stopped, *running):
+            lose_volume(stage, host)
+        cluster.delete_node(stopped.node_name)
+        register_again(cluster, *running)
+        stage.run(10 * MINUTE)
+        assert (stopped.id in cluster.hosts, stopped.status) == (True, "Running")
+
+
 def test_a_stopped_worker_is_started_if_the_others_register_again_while_its_nodes_loss_is_confirmed():
     with start(POOL, 4) as stage:
         cluster = stage.cluster

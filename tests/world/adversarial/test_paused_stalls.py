@@ -20,7 +20,14 @@ from tests.world.adversarial.history import (
     Stops,
     Workers,
 )
-from tests.world.adversarial.neighbours.history import AUTOSCALED, Jobs, ListFails, SharedStage, autoscaled
+from tests.world.adversarial.neighbours.history import (
+    AUTOSCALED,
+    Finalizers,
+    Jobs,
+    ListFails,
+    SharedStage,
+    autoscaled,
+)
 from tests.world.adversarial.neighbours.pods import Workload
 from tests.world.adversarial.rules import RuleBroken
 from tests.world.adversarial.stalls import DETECTION, STALLED_AFTER
@@ -179,6 +186,15 @@ def test_a_pool_that_is_short_stalls_while_a_paused_master_takes_the_api_server_
         stalls = list_stalls(stage, Workers(0, 2), Hangs(300, 0))
     assert "reboot it in the ECS console" in stalls.pop(f"nodepool/{POOL}")
     assert not stalls
+
+
+def test_the_stall_of_a_finalizer_lasts_while_a_paused_master_takes_the_api_server_down():
+    with SharedStage(1, 2) as stage:
+        pause(stage, stage.cluster.masters()[0], "Running")
+        assert "cluster" in list_stalls(stage, Finalizers(0), Released(0, 1))
+        stage.happen([Hangs(0, 0)])
+        stage.run(2 * DETECTION)
+        assert "cluster" in [action.subject for action in stage.loop.memory.actions_needed]
 
 
 def test_the_quorum_is_not_called_lost_while_a_paused_master_has_not_been_restarted():

@@ -185,21 +185,19 @@ def _list_held_orphans(plane: ControlPlane) -> list[NodeState]:
 def _list_unmeasured(plane: ControlPlane, plan: Plan, of_masters: Sequence[Gap]) -> list[Gap]:
     """Return the gaps of the pools and the cluster, for a pass that could not plan for them."""
     # Whatever was short at the last observation is not known to have recovered.
-    subjects = plane.memory.shortfalls.keys() - {MASTER_SET, IMPAIRED_NODES, OTHER_POOLS}
+    short = plane.memory.shortfalls.keys() - {MASTER_SET, IMPAIRED_NODES, OTHER_POOLS}
     reads = wait_for_reads(plane, ApiRead.NODES, ApiRead.NODE_POOLS)
     # The masters' gap cannot stand for this failure: it has another cause, and its own progress.
     only_pools_hidden = plane.nodes_readable and isinstance(reads, Wait)
-    if only_pools_hidden or all(is_node_pause(gap.decision) for gap in of_masters):
-        subjects.add(CLUSTER)
     decision = reads if only_pools_hidden else _look_past_pause(plan.chosen, reads)
-    of_pools = decision
+    decisions = {}
+    if only_pools_hidden or all(is_node_pause(gap.decision) for gap in of_masters):
+        decisions[CLUSTER] = decision
     if isinstance(decision, Wait) and is_node_pause(decision):
-        # A paused master that takes the API server down does not pause the pools, so their time goes on.
-        of_pools = Wait(message=decision.message, reason_code=Reason.API_UNREACHABLE)
-    return [
-        Gap(subject, of_pools if subject.startswith(NODE_POOL) else decision, is_measured=False)
-        for subject in sorted(subjects)
-    ]
+        # A paused master that takes the API server down does not pause what was already short.
+        decision = Wait(message=decision.message, reason_code=Reason.API_UNREACHABLE)
+    decisions |= dict.fromkeys(short, decision)
+    return [Gap(subject, decisions[subject], is_measured=False) for subject in sorted(decisions)]
 
 
 def _measure_masters(plane: ControlPlane, decision: Decision) -> Gap:

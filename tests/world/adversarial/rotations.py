@@ -44,6 +44,7 @@ class RotationJudge(ChangeJudge):
         self._failed_in: dict[str, str] = {}
         """The stage in which an update of each machine has last failed."""
         self._retired: set[int] = set()
+        self._most_voters = 0
 
     def look(self) -> None:
         super().look()
@@ -74,6 +75,13 @@ class RotationJudge(ChangeJudge):
         before = {host.id: host.trust for host in cluster.hosts.values()}
         working = [host for host in cluster.hosts.values() if self.is_sound(host) and self._was_sound(host)]
         members = self._members()
+        voters = cluster.voting_masters()
+        self._most_voters = min(max(self._most_voters, len(voters)), max(self._wanted("")))
+        if act.step is StepKind.PROMOTE_MEMBER and sum(map(self.is_sound, voters)) < self._most_voters:
+            # The quorum comes first: a lost master's replacement does not wait for a worker node's update.
+            working = [
+                host for host in working if not host.node_pool or host.trust.issuer in accepted(bundle)
+            ]
         failures = super().carry_out(act, effect)
         strangers = [host.id for host in members if not can_connect(cluster.bundle, before[host.id])]
         self._require(not strangers, f"issues credentials that {strangers} do not trust", act)

@@ -85,6 +85,23 @@ def update_before_harm(plane: ControlPlane, decision: Decision) -> Decision:
     return guard_step(plane, update) if update else decision
 
 
+def wait_before_join(plane: ControlPlane, master: Master) -> Wait | None:
+    """Return a wait if the new master would reject a working worker node, whose update comes first.
+
+    A master joins with the current trust, which may no longer have the CA of that node's certificate. The
+    replacement of a broken master never waits, because the quorum matters more than one worker node.
+    """
+    rotation = plane.record.rotation if plane.record else None
+    if rotation is None or plane.replaces_broken_master(master):
+        return None
+    if not (rejected := _Machines(plane, rotation).list_workers_at_risk()):
+        return None
+    message = f"master {master.id} joins after the credentials of {describe_machines(rejected)} are updated"
+    if paused := [machine.node_name for machine in rejected if plane.is_paused(machine.instance_id)]:
+        return wait_for_annotation(f"{message}; the update of {abbreviate_list(paused)} is held")
+    return Wait(message=message)
+
+
 def count_updates_left(plane: ControlPlane) -> int:
     """Count the machines' updates in the rest of the rotation, as a measure of its progress."""
     record = plane.record
@@ -154,6 +171,10 @@ class _Machines:
                 message = f"the credentials of {describe_machines(untried)} are updated next"
                 return Wait(message=message, until=last.finished + RETRY_GAP)
         return self._update(untried[:MAX_PARALLEL], _WAS_UNREACHABLE)
+
+    def list_workers_at_risk(self) -> list[MachineState]:
+        """Return the working worker nodes that a master with the current trust may reject."""
+        return [one for one in self.workers if self._is_awaited(one) and self._would_be_cut_off(one)]
 
     def retry_skipped(self) -> Act | Settled:
         skipped = (one for one in self.workers if self._is_usable(one) and not self._is_awaited(one))

@@ -392,6 +392,7 @@ class Effects:
         made_from = host.spec or (untagged_specs(record).masters if record else "")
         if not made_from.startswith(self._cluster.joinable):
             raise PermanentError("kubeadm join failed: kubeadm-config is that of other software")
+        self._deliver_secrets(host)
         self._require_good_spec(host, StepKind.JOIN_CONTROL_PLANE)
         self._register(host)
 

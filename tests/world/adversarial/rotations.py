@@ -26,6 +26,7 @@ from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.change.rotation import plan_rotation
 
 _UPDATE = StepKind.UPDATE_CREDENTIALS
+_JOINS = StepKind.PROMOTE_MEMBER, StepKind.JOIN_CONTROL_PLANE
 
 REACHABLE_AFTER = timedelta(minutes=5)
 """How long a machine must have taken commands again before wdrip must know that."""
@@ -44,7 +45,6 @@ class RotationJudge(ChangeJudge):
         self._failed_in: dict[str, str] = {}
         """The stage in which an update of each machine has last failed."""
         self._retired: set[int] = set()
-        self._most_voters = 0
 
     def look(self) -> None:
         super().look()
@@ -69,19 +69,23 @@ class RotationJudge(ChangeJudge):
             trust = self.record().rotation.trust
             behind = [host.id for host in (*self._members(), *reachable) if host.trust != trust]
             self._require(not behind, f"leaves {behind} behind", act)
+        if act.step is StepKind.FINISH_STAGE:
+            coming = [stage.trust for stage in self.record().change.remaining[1:2] if stage.trust]
+            for trust in coming:
+                dropped = accepted(self.cluster.bundle) - accepted(trust)
+                users = [host.id for host in self._working() if host.trust.issuer in dropped]
+                self._require(not users, f"drops the CA that {users} need", act)
 
     def carry_out(self, act: Act, effect: Callable[[], Failures]) -> Failures:
         cluster, bundle = self.cluster, self.cluster.bundle
         before = {host.id: host.trust for host in cluster.hosts.values()}
-        working = [host for host in cluster.hosts.values() if self.is_sound(host) and self._was_sound(host)]
-        members = self._members()
-        voters = cluster.voting_masters()
-        self._most_voters = min(max(self._most_voters, len(voters)), max(self._wanted("")))
-        if act.step is StepKind.PROMOTE_MEMBER and sum(map(self.is_sound, voters)) < self._most_voters:
-            # The quorum comes first: a lost master's replacement does not wait for a worker node's update.
+        working = self._working()
+        if act.step in _JOINS:
+            # The quorum does not wait for a worker node that has returned only after its CA was dropped.
             working = [
                 host for host in working if not host.node_pool or host.trust.issuer in accepted(bundle)
             ]
+        members = self._members()
         failures = super().carry_out(act, effect)
         strangers = [host.id for host in members if not can_connect(cluster.bundle, before[host.id])]
         self._require(not strangers, f"issues credentials that {strangers} do not trust", act)
@@ -94,6 +98,9 @@ class RotationJudge(ChangeJudge):
         masters = [host for host in members if host.id in act.target.instance_ids]
         self._require(act.step is not _UPDATE or len(masters) <= 1, "restarts several masters at once", act)
         return failures
+
+    def _working(self) -> list[Host]:
+        return [host for host in self.cluster.hosts.values() if self.is_sound(host) and self._was_sound(host)]
 
     def _members(self) -> list[Host]:
         return [host for host in self.cluster.masters() if (own := self.cluster.member_of(host)) and own.name]

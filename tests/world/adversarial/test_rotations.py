@@ -206,32 +206,26 @@ def test_a_released_machine_that_ecs_still_lists_is_no_stall_while_its_node_is_p
     play(1, 2, None, [(Rotates(0), [lag, SwitchedOff(15, 0, 800), Released(45, 1)])])
 
 
-def complete_while_a_worker_has_an_old_certificate(event: Event) -> list[StepKind]:
-    """Return the updates and joins that follow the event. The worker's first four updates fail."""
-    world = RotationWorld(3, 1)
+@pytest.mark.parametrize(
+    ("masters", "event", "voters"), [(1, Masters(0, 3), 3), (3, Masters(0, 5), 5), (3, Released(0, 0), 3)]
+)
+def test_masters_join_and_reject_nobody_while_the_completion_waits_for_a_worker(masters, event, voters):
+    world = RotationWorld(masters, 1)
+    cluster = world.cluster
     world.loop.turn()
     SwitchedOff(0, 0, 10**5).happen(world)
     rotate(world, "start")
-    *_, worker = world.cluster.hosts.values()
-    worker.status, world.cluster.nodes[worker.node_name].paused = "Running", False
-    UpdateFails(0, Interruption.BEFORE, 0, 4).happen(world)
-    world.loop.acts.clear()
+    (worker,) = cluster.workers(POOL)
+    worker.status, cluster.nodes[worker.node_name].paused = "Running", False
+    UpdateFails(0, Interruption.BEFORE, 0, 400).happen(world)
     Rotates(0, "complete").happen(world)
-    run_until(world, lambda: world.rotation.trust.other is None)
+    run_until(world, lambda: cluster.now() - world.change.started > timedelta(minutes=5))
     event.happen(world)
-    run_until(world, lambda: world.change.phase is ChangePhase.DONE)
-    assert worker.trust == world.rotation.trust
-    return [
-        act.step for act in world.loop.acts if act.step in (StepKind.UPDATE_CREDENTIALS, StepKind.JOIN_ETCD)
-    ]
-
-
-def test_an_additional_master_joins_only_after_the_worker_that_it_would_reject_is_updated():
-    assert complete_while_a_worker_has_an_old_certificate(Masters(0, 5)).index(StepKind.JOIN_ETCD) == 5
-
-
-def test_the_replacement_of_a_lost_master_does_not_wait_for_the_update_of_a_worker():
-    assert complete_while_a_worker_has_an_old_certificate(Released(0, 0)).index(StepKind.JOIN_ETCD) < 5
+    run_until(world, lambda: cluster.now() - world.change.started > timedelta(minutes=50))
+    assert (cluster.voting(), worker.rejected, world.loop.exit_code()) == (voters, False, 1)
+    cluster.interruptions.clear()
+    world.play([])
+    assert world.rotation.phase is RotationPhase.COMPLETED
 
 
 def test_the_rules_notice_a_planner_that_forgets_the_workers(monkeypatch) -> None:

@@ -22,7 +22,7 @@ from wdrip.planning.gates.pause import wait_for_annotation
 from wdrip.planning.masters.backup_first import backup_first
 from wdrip.planning.masters.rollout import masters_rollout
 from wdrip.planning.pools.rollout import pools_rollout
-from wdrip.planning.rotation.machines import plan_credentials
+from wdrip.planning.rotation.machines import plan_credentials, update_before_drop
 
 _MINUTES = {
     StageKind.WRITE_CONFIG: 2,
@@ -141,13 +141,15 @@ class _Stage:
         # Each backup of a rotation saves other keys.
         after = self.change.stage_started if self.change.is_rotation else None
         backup = backup_first(self.plane, subject="", change="the change", after=after)
-        return backup or self._act(StepKind.FINISH_STAGE)
+        return update_before_drop(self.plane) or backup or self._act(StepKind.FINISH_STAGE)
 
     def _update_credentials(self) -> Act | Wait:
         if not self.plane.nodes_readable or not self.plane.masters:
             return self._wait("the API server is not responding")
         rollout = plan_credentials(self.plane).rollout
-        return self._act(StepKind.FINISH_STAGE) if isinstance(rollout, Settled) else rollout
+        if not isinstance(rollout, Settled):
+            return rollout
+        return update_before_drop(self.plane) or self._act(StepKind.FINISH_STAGE)
 
     def _take_turns(self) -> Act | Wait:
         """Return the step for the next Node. A pause, a stop or healing can come between two such steps."""

@@ -13,7 +13,6 @@ from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.retries import SETUP_STEPS
 from wdrip.planning.facts.topology import Master
 from wdrip.planning.masters.backup_first import backup_first
-from wdrip.planning.rotation.machines import wait_before_join
 
 BOOT_DEADLINE = timedelta(minutes=10)
 """From RunInstances to a running machine; the local cloud takes seconds, ECS one to two minutes."""
@@ -151,8 +150,6 @@ def plan_attempt(plane: ControlPlane, master: Master, step: StepKind, why: str) 
         return Wait(
             message=f"{step.value} failed on {master.id}: {plane.last_error(master.id, step)}", until=until
         )
-    if step is StepKind.JOIN_ETCD and (wait := wait_before_join(plane, master)):
-        return wait
     if step in (StepKind.JOIN_ETCD, StepKind.PROMOTE_MEMBER):
         backup = backup_first(plane, master.id, f"{step.value} of {master.id}", before=master.act(step, why))
         if backup is not None:

@@ -13,7 +13,7 @@ from wdrip import names
 from wdrip.models.api.conditions import Reason
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.change.change import StageKind
-from wdrip.models.change.rotation import Rotation
+from wdrip.models.change.rotation import Rotation, with_trust
 from wdrip.models.observation.cluster import MachineState, NodeState
 from wdrip.models.reconcile.decision import Act, Decision, Settled, Target, Wait
 from wdrip.models.reconcile.memory import MASTERS, Attempt, Outcome
@@ -85,21 +85,19 @@ def update_before_harm(plane: ControlPlane, decision: Decision) -> Decision:
     return guard_step(plane, update) if update else decision
 
 
-def wait_before_join(plane: ControlPlane, master: Master) -> Wait | None:
-    """Return a wait if the new master would reject a working worker node, whose update comes first.
+def update_before_drop(plane: ControlPlane) -> Act | Wait | None:
+    """Update the working worker nodes that still need a CA which the change's next stage drops.
 
-    A master joins with the current trust, which may no longer have the CA of that node's certificate. The
-    replacement of a broken master never waits, because the quorum matters more than one worker node.
+    Once that stage has begun, every master that joins rejects them, and a join must not wait for them.
     """
-    rotation = plane.record.rotation if plane.record else None
-    if rotation is None or plane.replaces_broken_master(master):
+    record = plane.record
+    if record is None or record.rotation is None or record.change is None:
         return None
-    if not (rejected := _Machines(plane, rotation).list_workers_at_risk()):
+    trust = next((stage.trust for stage in record.change.remaining[1:2]), None)
+    if trust is None or trust == record.rotation.trust:
         return None
-    message = f"master {master.id} joins after the credentials of {describe_machines(rejected)} are updated"
-    if paused := [machine.node_name for machine in rejected if plane.is_paused(machine.instance_id)]:
-        return wait_for_annotation(f"{message}; the update of {abbreviate_list(paused)} is held")
-    return Wait(message=message)
+    outdated = _Machines(plane, record.rotation).workers
+    return _Machines(plane, with_trust(record.rotation, trust, plane.at)).update_those_at_risk(outdated)
 
 
 def count_updates_left(plane: ControlPlane) -> int:
@@ -172,9 +170,8 @@ class _Machines:
                 return Wait(message=message, until=last.finished + RETRY_GAP)
         return self._update(untried[:MAX_PARALLEL], _WAS_UNREACHABLE)
 
-    def list_workers_at_risk(self) -> list[MachineState]:
-        """Return the working worker nodes that a master with the current trust may reject."""
-        return [one for one in self.workers if self._is_awaited(one) and self._would_be_cut_off(one)]
+    def update_those_at_risk(self, workers: Sequence[MachineState]) -> Act | Wait | None:
+        return self._update_awaited([one for one in workers if self._would_be_cut_off(one)])
 
     def retry_skipped(self) -> Act | Settled:
         skipped = (one for one in self.workers if self._is_usable(one) and not self._is_awaited(one))
@@ -226,8 +223,14 @@ class _Machines:
         return _wait("an etcd member has no machine", Reason.MASTER_UNHEALTHY)
 
     def _next_workers(self) -> Act | Wait | None:
+        if decision := self._update_awaited(self.workers):
+            return decision
+        # A Node may be NotReady only for a moment, for example after the restart of an only master.
+        return self.reconnect_workers() if self.rotation.settled is None else None
+
+    def _update_awaited(self, workers: Sequence[MachineState]) -> Act | Wait | None:
         plane = self.plane
-        awaited = [machine for machine in self.workers if self._is_awaited(machine)]
+        awaited = [machine for machine in workers if self._is_awaited(machine)]
         # If an update breaks machines, it must not reach more than one batch.
         begun = [machine for machine in awaited if self._has_begun(machine)]
         if usable := [machine for machine in begun or awaited if self._is_usable(machine)]:
@@ -237,9 +240,7 @@ class _Machines:
         if stopped := next(filter(self._is_listed_wrongly, awaited), None):
             message = f"ECS lists {stopped.instance_id} as {stopped.status}, although its Node is Ready"
             return _wait(message, Reason.WAITING)
-        # A Node may be NotReady only for a moment, for example after the restart of an only master.
-        unready = self.reconnect_workers() if self.rotation.settled is None else None
-        return wait_for_uncertain(plane, awaited) or unready
+        return wait_for_uncertain(plane, awaited)
 
     def _retry_before_advancing(self) -> Act | Settled:
         """Retry the skipped Ready worker nodes if an update has succeeded elsewhere since they failed, or if

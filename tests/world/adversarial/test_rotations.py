@@ -29,6 +29,7 @@ from wdrip.models.api.conditions import Reason
 from wdrip.models.change.change import ChangePhase
 from wdrip.models.change.rotation import RotationPhase
 from wdrip.models.reconcile.step_kind import StepKind
+from wdrip.planning.change import sequencer
 from wdrip.planning.rotation import machines
 
 HISTORIES = 3 if list(SEEDS) == [0] else 15
@@ -221,11 +222,18 @@ def test_masters_join_and_reject_nobody_while_the_completion_waits_for_a_worker(
     Rotates(0, "complete").happen(world)
     run_until(world, lambda: cluster.now() - world.change.started > timedelta(minutes=5))
     event.happen(world)
-    run_until(world, lambda: cluster.now() - world.change.started > timedelta(minutes=50))
+    run_until(world, lambda: worker.rejected or cluster.now() - world.change.started > timedelta(minutes=50))
     assert (cluster.voting(), worker.rejected, world.loop.exit_code()) == (voters, False, 1)
     cluster.interruptions.clear()
     world.play([])
     assert world.rotation.phase is RotationPhase.COMPLETED
+
+
+def test_the_rules_notice_a_planner_that_drops_a_ca_too_early(monkeypatch) -> None:
+    monkeypatch.setattr(sequencer, "update_before_drop", lambda _plane: None)
+    rounds = [(Rotates(0), [SwitchedOff(0, 0, 300), UpdateFails(290, Interruption.BEFORE, 0, 20)])]
+    with pytest.raises(RuleBroken, match="drops the CA"):
+        play(3, 1, None, [*rounds, (Rotates(900), [])])
 
 
 def test_the_rules_notice_a_planner_that_forgets_the_workers(monkeypatch) -> None:

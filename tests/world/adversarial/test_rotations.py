@@ -143,6 +143,21 @@ def test_ready_worker_without_cloud_assistant_holds_only_the_completion_and_user
     assert world.rotation.phase is RotationPhase.COMPLETED
 
 
+def test_a_stop_backs_off_while_it_waits_for_a_worker_that_needs_the_new_ca() -> None:
+    world = RotationWorld(1, 1)
+    (worker,) = world.cluster.workers(POOL)
+    rotate(world, "start")
+    world.cluster.lie(Source.ASSISTANT, Lie.LOSES, int(worker.id[-1]))
+    world.loop.acts.clear()
+    Rotates(0, "stop").happen(world)
+    world.loop.turn()
+    run_until(world, lambda: world.cluster.now() - world.change.started > timedelta(minutes=60))
+    assert world.loop.exit_code() == 1 and updated(world).count(worker.id) < 15
+    world.cluster.tell_truth(Source.ASSISTANT)
+    world.play([])
+    assert world.rotation.phase is RotationPhase.STOPPED
+
+
 def test_paused_worker_does_not_hide_what_the_rotation_waits_for() -> None:
     world = RotationWorld(1, 2)
     for event in (SwitchedOff(0, 0, 3000), UpdateFails(0, Interruption.BEFORE, times=2), Rotates(0)):

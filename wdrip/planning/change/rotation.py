@@ -37,6 +37,9 @@ _SUMMARIES = {
 _GOALS = {_START: RotationPhase.WAITING, _COMPLETE: RotationPhase.COMPLETED, _STOP: RotationPhase.STOPPED}
 
 _BACK_UP = ChangeStage(kind=StageKind.BACK_UP, title="Take a backup")
+_CATCH_UP = ChangeStage(
+    kind=StageKind.BACK_UP, title="Update the worker nodes that still need the old CA, and take a backup"
+)
 _REWRITE = ChangeStage(kind=StageKind.REWRITE_SECRETS, title="Encrypt every Secret with the current key")
 
 
@@ -113,7 +116,7 @@ def _complete(name: str, rotation: Rotation) -> list[ChangeStage]:
     if not is_issuing and rotation.phase not in (RotationPhase.WAITING, RotationPhase.COMPLETING):
         raise _in_progress_error(name, _COMPLETE, rotation)
     trust = _advance(rotation.trust, rotation.new, None)
-    return [_BACK_UP, _update(trust, "Make every machine reject the old credentials")]
+    return [_CATCH_UP, _update(trust, "Make every machine reject the old credentials")]
 
 
 def _stop(name: str, rotation: Rotation) -> Iterator[ChangeStage]:

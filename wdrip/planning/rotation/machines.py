@@ -97,7 +97,8 @@ def update_before_drop(plane: ControlPlane) -> Act | Wait | None:
     if trust is None or trust == record.rotation.trust:
         return None
     outdated = _Machines(plane, record.rotation).workers
-    return _Machines(plane, with_trust(record.rotation, trust, plane.at)).update_those_at_risk(outdated)
+    following = with_trust(record.rotation.after_update(plane.at), trust, plane.at)
+    return _Machines(plane, following).update_those_at_risk(outdated)
 
 
 def count_updates_left(plane: ControlPlane) -> int:
@@ -248,7 +249,7 @@ class _Machines:
 
         The cause of their failures may have ended, and their backoff would outlast the stage.
         """
-        if self.rotation.settled is not None:
+        if self.rotation.settled is not None or update_before_drop(self.plane):
             return Settled()
         memory, record = self.plane.memory, self.plane.record
         updates = [one for one in memory.attempts if one.step is _STEP]

@@ -104,6 +104,8 @@ class StallJudge:
     _worked: set[str] = field(default_factory=set)
     _sound_at: dict[str, datetime] = field(default_factory=dict)
     """When each machine last worked."""
+    _hosts: dict[str, set[str]] = field(default_factory=dict)
+    """The machines of each group that was short at the last look."""
     _judged_events: int = 0
 
     def look(self) -> None:
@@ -147,7 +149,7 @@ class StallJudge:
                 known.goal, known.closest, known.fewest_missing = goal, distance, self._missing[group]
                 known.has_unseen_edit = True
             has_moved = known is None or goal != known.goal or distance < known.closest
-            has_moved = has_moved or distance - self._count_unnoticed(hosts, sound_at) < known.closest
+            has_moved = has_moved or distance - self._count_unnoticed(group, hosts, sound_at) < known.closest
             # The machines of failed launches that cannot be deleted do not cancel out a successful launch.
             has_failed_launches = bool(group) and any(host not in self._worked for host, _ in hosts)
             missing = self._missing[group]
@@ -160,6 +162,7 @@ class StallJudge:
                 # A better state that lasted only until the next fault was never observable.
                 self._short[group].closest = distance
                 self._short[group].is_unseen = self._hides_distance(group)
+        self._hosts = {group: {host.id for host in judge._group(group)} for group in self._short}
         steady, self._steady = self._steady, {}
         for group, goal in self._list_declared().items():
             if not self.is_disturbed(group):
@@ -167,12 +170,15 @@ class StallJudge:
                 is_same = group in steady and steady[group][0] == state
                 self._steady[group] = steady[group] if is_same else (state, now)
 
-    def _count_unnoticed(self, hosts: list[tuple[str, bool]], sound_at: dict[str, datetime]) -> int:
-        """If a new machine has just begun to work, count the others whose failure may not show yet."""
+    def _count_unnoticed(
+        self, group: str, hosts: list[tuple[str, bool]], sound_at: dict[str, datetime]
+    ) -> int:
+        """If a machine has just begun to work or has left, count those whose failure may not show yet."""
         now = self.judge().cluster.now()
         has_gained = any(is_sound and host not in sound_at for host, is_sound in hosts)
+        has_shrunk = bool(self._hosts.get(group, set()) - {host for host, _ in hosts})
         failed_at = (sound_at[host] for host, is_sound in hosts if not is_sound and host in sound_at)
-        return sum(now - at < DETECTION for at in failed_at) if has_gained else 0
+        return sum(now - at < DETECTION for at in failed_at) if has_gained or has_shrunk else 0
 
     def _api_answers(self) -> bool:
         """Whether an API server serves, and does not refuse wdrip's requests."""

@@ -15,6 +15,7 @@ from tests.world.adversarial.history import (
     Breaks,
     Fails,
     Masters,
+    NodeDeleted,
     Overloaded,
     Part,
     Paused,
@@ -252,6 +253,12 @@ def test_the_end_of_an_overload_is_progress_if_the_masters_could_not_be_counted_
     outage = Fails(0, Source.ASSISTANT, Lie.SILENT, 1, 2500)
     fault = Breaks(1500, 1, StepKind.REPLACE_SYSTEM_DISK, Part.KUBELET)
     ChangeWorld(3, 0).play([outage, fault, Overloaded(400, 0, Load.HIGH, 800)])
+
+
+def test_a_finished_replacement_is_progress_although_another_master_has_just_become_overloaded():
+    replacement = [NodeDeleted(150, 2), Breaks(400, 3, StepKind.RESTART_SERVICES, Part.ALL)]
+    overloads = [Overloaded(150, 0, Load.HIGH, 30), Overloaded(150, 0, Load.HIGH, 2500)]
+    ChangeWorld(3, 0).play([Overloaded(0, 0, Load.STARVED, 30), *replacement, *overloads])
 
 
 @pytest.mark.timeout(900)

@@ -20,6 +20,7 @@ from activities.machine.recorders import Recorders
 from activities.store.index import require_own_entry
 from activities.store.memory import read_memory
 from activities.store.records import read_record
+from activities.store.transit import remove_abandoned_archives
 from activities.support import clock
 from activities.support.clients import ActivityGroup, Clients
 from activities.tasks import BackupTask
@@ -89,10 +90,11 @@ class Backups(ActivityGroup):
     def retain_backups(self, cluster: ClusterKey) -> RetentionResult:
         """Record the hashes of new deltas, and delete the backups that the policy no longer needs.
 
-        Raises PermanentError while etcd is split.
+        It also deletes abandoned archives of keys. Raises PermanentError while etcd is split.
         """
         record = read_record(self._clients, cluster)
         record_new_deltas(self._clients, record)
+        remove_abandoned_archives(self._clients.bucket(record.provider))
         if read_memory(self._clients, cluster).memory.split:
             # The newer backups may be from the side that will be discarded.
             raise PermanentError(

@@ -11,6 +11,7 @@ from activities.machine.lookup import list_instances
 from activities.store.index import is_own_entry, reject_former_owner, require_own_entry
 from activities.store.logs import remove_logs
 from activities.store.records import read_record
+from activities.store.transit import remove_abandoned_archives
 from activities.support.clients import ActivityGroup
 from activities.support.waiting import Pending, pause, wait_for
 from wdrip import names
@@ -166,13 +167,14 @@ class BucketObjects(ActivityGroup):
 
     @activity.defn(no_thread_cancel_exception=True)
     def remove_secrets(self, record: ClusterRecord) -> None:
-        """Delete the encrypted secrets, and the copies that recoveries made of them."""
+        """Delete the encrypted secrets, and the copies that were made for recoveries and machines."""
         bucket = self._clients.bucket(record.provider)
         require_own_entry(bucket, record)
         with lock_secrets(bucket, record.name, "delete"):
             bucket.delete(names.secrets_key(record.name))
             for copy in bucket.list(names.recovery_secrets_prefix(record.name)):
                 bucket.delete(copy.key)
+        remove_abandoned_archives(bucket, record.uid)
 
     @activity.defn(no_thread_cancel_exception=True)
     def remove_record(self, record: ClusterRecord) -> None:

@@ -7,7 +7,6 @@ import hashlib
 import re
 from collections.abc import Sequence
 from contextlib import suppress
-from uuid import uuid4
 
 from activities.machine.run_command import log_tail, run_operation, start_unattended, with_package_remedy
 from activities.store.packages import (
@@ -19,6 +18,7 @@ from activities.store.packages import (
     read_pinned_hashes,
 )
 from activities.store.secrets import read_bundle
+from activities.store.transit import new_archive_key
 from activities.support.clients import Clients
 from activities.support.waiting import pause
 from activities.tasks import HandoverTask, NodeTask
@@ -234,7 +234,7 @@ def replace_kubelet_certificate(clients: Clients, task: NodeTask) -> None:
 
 def send_secrets(clients: Clients, task: NodeTask, archive: bytes, certificate: str) -> None:
     """Deliver an archive of `wdrip.security.machine_files`, encrypted to the machine's certificate."""
-    bucket, key = clients.bucket(task.record.provider), f"{names.TRANSIT_PREFIX}{uuid4().hex}.cms"
+    bucket, key = clients.bucket(task.record.provider), new_archive_key(task.record.uid)
     bucket.put(key, encrypt_for_machine(archive, certificate))
     try:
         url = bucket.presigned_get(key, URL_SECONDS)

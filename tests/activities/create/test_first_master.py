@@ -1,9 +1,16 @@
 """The commands that set up the first master contain no secrets, and leave none in the bucket."""
 
+from datetime import UTC, datetime, timedelta
+
 import pytest
 
+from activities.backup.backups import Backups
 from activities.create.first_master import Bootstrap
 from activities.create.secrets import Secrets
+from activities.delete.teardown import BucketObjects
+from activities.store.index import Index
+from activities.store.transit import new_archive_key
+from activities.support import clock
 from activities.tasks import HandoverTask, NodeTask, SecretsTask
 from tests.activities.conftest import Run
 from tests.world.cloud import MemoryCloud, answer
@@ -74,6 +81,35 @@ def test_uploaded_secrets_are_deleted_after_a_failed_delivery(
     with pytest.raises(error):
         run(bootstrap.hand_over_secrets, handover)
     assert transit(cloud) == []
+
+
+@pytest.fixture
+def abandoned(cloud, run, bootstrap, handover, monkeypatch) -> str:
+    """The key of the archive that a worker leaves behind if it is killed during the delivery."""
+    run(Index(cloud.clients()).claim_name, handover.record)
+    with monkeypatch.context() as patch:
+        patch.setattr(cloud.oss, "delete", lambda _key: None)
+        run(bootstrap.hand_over_secrets, handover)
+    (key,) = transit(cloud)
+    return key
+
+
+def test_abandoned_secrets_are_deleted_with_their_cluster_only(cloud, run, record, abandoned) -> None:
+    of_other_cluster = new_archive_key("another")
+    cloud.oss.put(of_other_cluster, b"in use")
+    run(BucketObjects(cloud.clients()).remove_secrets, record)
+    assert transit(cloud) == [of_other_cluster]
+
+
+def test_retention_deletes_abandoned_secrets_after_a_day(cloud, run, record, abandoned, monkeypatch) -> None:
+    upload, protected = f"{names.TRANSIT_PREFIX}token.sealed", f"{names.TRANSIT_PREFIX}~.cms"
+    cloud.oss.objects |= {upload: b"a create may still wait for a worker", protected: b""}
+    cloud.oss.immutable.add(protected)
+    run(Backups(cloud.clients()).retain_backups, record.key)
+    assert abandoned in transit(cloud)
+    monkeypatch.setattr(clock, "now", lambda: datetime.now(UTC) + timedelta(hours=25))
+    run(Backups(cloud.clients()).retain_backups, record.key)
+    assert transit(cloud) == [upload, protected]
 
 
 def test_nothing_secret_is_in_the_command(

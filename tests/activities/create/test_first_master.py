@@ -16,7 +16,7 @@ from tests.activities.conftest import Run
 from tests.world.cloud import MemoryCloud, answer
 from tests.world.stocked import PACKAGE
 from wdrip import names
-from wdrip.errors import PermanentError, TemporaryError
+from wdrip.errors import PermanentError, TemporaryError, UnreachableError
 from wdrip.models.cluster.record import ClusterRecord, MachineRecord
 from wdrip.models.package import AddonEntry, PackageIndex
 from wdrip.nodes.launcher import ExitCode
@@ -101,15 +101,32 @@ def test_abandoned_secrets_are_deleted_with_their_cluster_only(cloud, run, recor
     assert transit(cloud) == [of_other_cluster]
 
 
+@pytest.mark.parametrize("request_name", ["list", "delete"])
+def test_the_deletion_of_a_cluster_is_retried_if_its_abandoned_secrets_stay(
+    cloud, run, record, abandoned, monkeypatch, request_name
+) -> None:
+    send = getattr(cloud.oss, request_name)
+
+    def time_out(key):
+        if key.startswith(names.TRANSIT_PREFIX):
+            raise UnreachableError("OSS timed out")
+        return send(key)
+
+    monkeypatch.setattr(cloud.oss, request_name, time_out)
+    with pytest.raises(UnreachableError):
+        run(BucketObjects(cloud.clients()).remove_secrets, record)
+    run(Backups(cloud.clients()).retain_backups, record.key)
+
+
 def test_retention_deletes_abandoned_secrets_after_a_day(cloud, run, record, abandoned, monkeypatch) -> None:
-    upload, protected = f"{names.TRANSIT_PREFIX}token.sealed", f"{names.TRANSIT_PREFIX}~.cms"
-    cloud.oss.objects |= {upload: b"a create may still wait for a worker", protected: b""}
+    upload, protected = f"{names.TRANSIT_PREFIX}token.sealed", f"{names.TRANSIT_PREFIX}!.cms"
+    cloud.oss.objects = {protected: b"", **cloud.oss.objects, upload: b"a create may still wait for a worker"}
     cloud.oss.immutable.add(protected)
     run(Backups(cloud.clients()).retain_backups, record.key)
     assert abandoned in transit(cloud)
     monkeypatch.setattr(clock, "now", lambda: datetime.now(UTC) + timedelta(hours=25))
     run(Backups(cloud.clients()).retain_backups, record.key)
-    assert transit(cloud) == [upload, protected]
+    assert transit(cloud) == [protected, upload]
 
 
 def test_nothing_secret_is_in_the_command(

@@ -87,7 +87,7 @@ class Rehearsals(ActivityGroup):
         record = read_record(self._clients, task.cluster, fresh=True)
         with cluster_api(self._clients, record) as api:
             archive = sandbox_archive(secrets, read_settings(api, record, task))
-        send_keys(self._clients, read_node(self._clients, task), archive)
+        send_keys(self._clients, read_node(self._clients, task), archive, owner_uid=task.cluster.uid)
 
 
 def _take_inventory(

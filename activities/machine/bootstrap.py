@@ -232,9 +232,14 @@ def replace_kubelet_certificate(clients: Clients, task: NodeTask) -> None:
     run(clients, task, operations.restart_services())
 
 
-def send_secrets(clients: Clients, task: NodeTask, archive: bytes, certificate: str) -> None:
-    """Deliver an archive of `wdrip.security.machine_files`, encrypted to the machine's certificate."""
-    bucket, key = clients.bucket(task.record.provider), new_archive_key(task.record.uid)
+def send_secrets(
+    clients: Clients, task: NodeTask, archive: bytes, certificate: str, *, owner_uid: str = ""
+) -> None:
+    """Deliver an archive of `wdrip.security.machine_files`, encrypted to the machine's certificate.
+
+    owner_uid: the cluster that runs the machine, if the task's record comes from a backup.
+    """
+    bucket, key = clients.bucket(task.record.provider), new_archive_key(owner_uid or task.record.uid)
     bucket.put(key, encrypt_for_machine(archive, certificate))
     try:
         url = bucket.presigned_get(key, URL_SECONDS)

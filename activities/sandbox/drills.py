@@ -66,7 +66,7 @@ class FullDrillStages(ActivityGroup):
         ecs = connect(self._clients, task.cluster, task.machine.instance_id)
         node = read_node(self._clients, task)
         if task.stage is Stage.BUILD_MASTER:
-            self._build_master(node, task.backup.entry)
+            self._build_master(node, task.backup.entry, task.cluster.uid)
             return DrillFinding()
         try:
             return DrillFinding(failure=self._restore(ecs, node, task.backup.entry, task.stage))
@@ -106,7 +106,7 @@ class FullDrillStages(ActivityGroup):
             run_operation(ecs, instance_id, sandbox_operations.isolated(operation))
         return ""
 
-    def _build_master(self, node: NodeTask, entry: BackupEntry) -> None:
+    def _build_master(self, node: NodeTask, entry: BackupEntry, owner_uid: str) -> None:
         """Isolate the machine's services, then install the package and deliver the backup's keys."""
         machine, record = node.machine, node.record
         bootstrap.run(self._clients, node, sandbox_operations.isolate_services(machine.private_ip))
@@ -115,7 +115,7 @@ class FullDrillStages(ActivityGroup):
         keys = master_archive(secrets, machine.node_name, machine.private_ip, files)
         run_both(
             lambda: bootstrap.install_package(self._clients, node),
-            lambda: send_keys(self._clients, node, keys),
+            lambda: send_keys(self._clients, node, keys, owner_uid=owner_uid),
         )
 
 

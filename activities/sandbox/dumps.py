@@ -68,7 +68,7 @@ class SandboxDumps(ActivityGroup):
         secrets = read_sandbox_secrets(self._clients, task)
         run_both(
             lambda: run_operation(ecs, task.machine.instance_id, install),
-            lambda: send_keys(self._clients, node, sandbox_archive(secrets)),
+            lambda: send_keys(self._clients, node, sandbox_archive(secrets), owner_uid=task.cluster.uid),
         )
         url = find_backup_bucket(self._clients, provider, entry).presigned_get(entry.path, URL_SECONDS)
         arguments = operations.sandbox_arguments(
@@ -118,8 +118,9 @@ def read_sandbox_secrets(clients: Clients, task: OpenTask) -> SecretsBundle:
     return stored.for_reading(entry.date, read_backup_secrets(clients, provider, entry))
 
 
-def send_keys(clients: Clients, node: NodeTask, archive: bytes) -> None:
-    bootstrap.send_secrets(clients, node, archive, bootstrap.prepare_identity(clients, node))
+def send_keys(clients: Clients, node: NodeTask, archive: bytes, *, owner_uid: str = "") -> None:
+    certificate = bootstrap.prepare_identity(clients, node)
+    bootstrap.send_secrets(clients, node, archive, certificate, owner_uid=owner_uid)
 
 
 def upload_dump(clients: Clients, task: DumpTask, build: Callable[[str], NodeOperation]) -> ObjectDump:

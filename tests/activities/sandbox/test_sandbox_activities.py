@@ -199,6 +199,19 @@ def test_a_failed_script_is_a_drills_finding_and_a_refusal_of_the_cloud_is_not(r
         recovery.run(run_stage, stage)
 
 
+def test_the_keys_for_a_sandbox_belong_to_the_cluster_that_runs_its_machine(recovery, monkeypatch):
+    recovery.back_up()
+    opening = OpenTask(cluster=task(recovery).cluster, machine=launch(recovery), backup=choose(recovery))
+    of_another_cluster = recovery.record.model_copy(update={"uid": "another"})
+    monkeypatch.setattr("activities.sandbox.dumps.read_backup_record", lambda *_: of_another_cluster)
+    monkeypatch.setattr(recovery.cloud.oss, "delete", delete := Mock())
+
+    recovery.run(SandboxDumps(recovery.cloud.clients()).open_backup, opening)
+
+    (key,) = (call.args[0] for call in delete.call_args_list if call.args[0].endswith(".cms"))
+    assert key.startswith(f"{names.TRANSIT_PREFIX}{opening.cluster.uid}-")
+
+
 def test_a_sandbox_reads_with_all_keys_and_encrypts_with_the_present_one(recovery, monkeypatch):
     old, new, own = bundle_when("original"), bundle_when("completed"), names.secrets_key("c1")
     recovery.back_up()

@@ -36,7 +36,7 @@ def renew(name: str) -> int:
 @command.command(name="rotate", short_help="replace the certificate authorities and keys")
 @name_argument()
 @click.option("--complete", is_flag=True, help="Reject the old credentials from now on.")
-@click.option("--stop", is_flag=True, help="Return to the old credentials. Possible until --complete.")
+@click.option("--stop", is_flag=True, help="Return to the old credentials, before the phase Completing.")
 @click.option("--plan", is_flag=True, help="Show the plan, and change nothing.")
 @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 @wait_option(default=True)

@@ -173,12 +173,15 @@ class StallJudge:
     def _count_unnoticed(
         self, group: str, hosts: list[tuple[str, bool]], sound_at: dict[str, datetime]
     ) -> int:
-        """If a machine has just begun to work or has left, count those whose failure may not show yet."""
+        """If a machine has just begun to work, or one that worked has left, count the recent failures."""
         now = self.judge().cluster.now()
         has_gained = any(is_sound and host not in sound_at for host, is_sound in hosts)
-        has_shrunk = bool(self._hosts.get(group, set()) - {host for host, _ in hosts})
-        failed_at = (sound_at[host] for host, is_sound in hosts if not is_sound and host in sound_at)
-        return sum(now - at < DETECTION for at in failed_at) if has_gained or has_shrunk else 0
+        has_shrunk = bool((self._hosts.get(group, set()) & self._worked) - {host for host, _ in hosts})
+        failed = {host for host, is_sound in hosts if not is_sound and host in sound_at}
+        if not has_gained:
+            # An outdated machine adds to the distance whether it works or not.
+            failed = failed - self._outdated if has_shrunk else set()
+        return sum(now - sound_at[host] < DETECTION for host in failed)
 
     def _api_answers(self) -> bool:
         """Whether an API server serves, and does not refuse wdrip's requests."""

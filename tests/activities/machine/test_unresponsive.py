@@ -26,10 +26,12 @@ from wdrip.clients.errors import CredentialsError
 from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import MachineState
+from wdrip.models.reconcile.cause import Cause
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.nodes.launcher import ExitCode, NodeOperation
+from wdrip.nodes.operations import restart_services
 
 OPERATION = NodeOperation(name="restart", script="echo restarted\n")
 NO_MEMBERS = (
@@ -94,8 +96,31 @@ def restart(cloud: MemoryCloud) -> str:
 def test_command_that_never_starts_fails_after_a_minute(cloud: MemoryCloud, result: CommandResult) -> None:
     assert timedelta(seconds=60) == DELIVERY_TIMEOUT
     cloud.machines.answers = [result] * 10
-    with pytest.raises(PermanentError, match=r"i-1: .*did not start"):
+    with pytest.raises(PermanentError, match=r"i-1: .*did not start") as raised:
         scheduled_ago(DELIVERY_TIMEOUT - timedelta(seconds=0.5))(_until_permanent, cloud)
+    assert Cause.from_error(str(raised.value)).unresponsive
+
+
+@pytest.mark.parametrize(
+    ("result", "is_unresponsive"),
+    [(None, True), (answer(None, status="Pending"), True), (answer(None, status="Running"), False)],
+)
+def test_a_deadline_counts_against_a_machine_only_if_it_took_no_command(
+    cloud: MemoryCloud, run_late: Run, monkeypatch, result: CommandResult | None, *, is_unresponsive: bool
+) -> None:
+    monkeypatch.setattr(cloud.machines, "command_result", lambda *_: result)
+    with pytest.raises(PermanentError, match="waited") as raised:
+        run_late(lambda: run_operation(cloud.machines, "i-1", restart_services()))
+    assert Cause.from_error(str(raised.value)).unresponsive == is_unresponsive
+
+
+@pytest.mark.parametrize("status", ["Starting", "Stopped", "Running"])
+def test_a_machine_that_does_not_come_up_counts_as_unresponsive(run_late: Run, monkeypatch, status) -> None:
+    monkeypatch.setattr(lookup, "STOPPED_SECONDS", -1)
+    ecs = Mock(instance=lambda _: Mock(status=status), assistant_ready=lambda _: False)
+    with pytest.raises(PermanentError) as raised:
+        run_late(lambda: lookup.await_running(ecs, "i-1"))
+    assert Cause.from_error(str(raised.value)).unresponsive
 
 
 def _until_permanent(cloud: MemoryCloud) -> str:

@@ -12,12 +12,14 @@ from wdrip.clients.oss import Bucket
 from wdrip.errors import WdripError
 from wdrip.models.api.conditions import Reason
 from wdrip.models.api.stored_objects import StoredObjects
+from wdrip.models.backup.index import BackupIndex
 from wdrip.models.base.stored import read_stored
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.provider import WdripConfig
 from wdrip.models.keys import KeyIndex
 from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.stored_memory import StoredMemory
+from wdrip.planning.backup.lineage import follows_abandoned_history
 from wdrip.planning.worker_versions.features import StoredCluster
 from wdrip.store.backups import BackupStore, list_backed_up_clusters
 from wdrip.store.keys.index import read_index
@@ -94,22 +96,28 @@ def _read_cluster(bucket: Bucket, keys: KeyIndex | None, name: str) -> StoredClu
         return str(error)
     # Ignore what an earlier cluster of the same name has left.
     objects = objects if objects and objects.cluster_uid == record.uid else None
-    stored = StoredCluster(record, objects, keys, has_rotated_backups=_has_rotated_backups(bucket, name))
+    stored = _with_backups(bucket, StoredCluster(record, objects, keys))
     if (memory := _read_memory(bucket, record)) is None:
         return replace(stored, has_paused_nodes=None, has_held_machines=None)
     held = any(action.reason == Reason.MACHINE_HELD for action in memory.actions_needed)
     return replace(stored, has_paused_nodes=bool(memory.paused_machines), has_held_machines=held)
 
 
-def _has_rotated_backups(bucket: Bucket, name: str) -> bool | None:
+def _with_backups(bucket: Bucket, cluster: StoredCluster) -> StoredCluster:
     try:
-        return _read_is_rotated(bucket, name)
+        index = BackupStore(bucket, cluster.record.name).index()
     except WdripError:
-        return None
+        return replace(cluster, has_rotated_backups=None, has_abandoned_history=None)
+    is_abandoned = follows_abandoned_history(index.of_cluster(cluster.record.uid).entries)
+    return replace(cluster, has_rotated_backups=_is_rotated(index), has_abandoned_history=is_abandoned)
 
 
 def _read_is_rotated(bucket: Bucket, name: str) -> bool:
-    return any(entry.trust_serial for entry in BackupStore(bucket, name).index().entries)
+    return _is_rotated(BackupStore(bucket, name).index())
+
+
+def _is_rotated(index: BackupIndex) -> bool:
+    return any(entry.trust_serial for entry in index.entries)
 
 
 def _read_memory(bucket: Bucket, record: ClusterRecord) -> Memory | None:

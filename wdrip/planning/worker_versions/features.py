@@ -29,6 +29,8 @@ class StoredCluster:
     """This field and the previous one are from the last reconcile pass; None if its memory is unreadable."""
     has_rotated_backups: bool | None = False
     """They may be from an earlier cluster of its name. None if the backup index is unreadable."""
+    has_abandoned_history: bool | None = False
+    """True while it has backups from before and after etcd went back. None if the index is unreadable."""
 
 
 @dataclass(frozen=True)
@@ -201,6 +203,11 @@ FEATURES: Mapping[str, Feature] = {
         # Earlier versions trust only one CA, and their recovery would restore retired keys.
         "a rotation of CAs and keys, or backups taken after one",
         _rotates_credentials,
+    ),
+    "abandoned-history": Feature(
+        # Earlier versions would continue the abandoned history, and replay its deltas on their new snapshots.
+        "backups from before and after etcd went back to older data",
+        lambda cluster: cluster.has_abandoned_history,
     ),
     "pause": Feature("a pause", lambda cluster: cluster.record.pause is not None),
     "paused-nodes": Feature(

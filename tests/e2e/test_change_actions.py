@@ -206,7 +206,7 @@ def test_optional_add_ons_come_and_go_and_a_users_objects_stay(plane, cluster, m
         switch(metricsServer=True)
     assert list_objects() == before
 
-    monkeypatch.setattr(addons, "_await_rollout", lambda *_: "")
+    monkeypatch.setattr(addons, "await_rollout", lambda *_: "")
     assert switch(metricsServer=True, networkPolicy=True) == []
     assert len(list_objects() - before) == 14
     plane.kubectl("delete", "secret", "metrics-server", *SYSTEM)

@@ -138,16 +138,18 @@ class Invocations:
         return self._runtime.command_result(task["InstanceId"], task["TaskId"])
 
     def _new_task(self, invocation: Document, instance_id: str) -> Document:
+        instance = self._instances.get(instance_id)
         task = {
             "TaskId": _task_id(invocation["InvokeId"], instance_id),
             "InvokeId": invocation["InvokeId"],
             "InstanceId": instance_id,
+            "BootNumber": instance["BootNumber"],
             "Status": "Pending",
             "ErrorCode": "",
             "CreationTime": invocation["CreationTime"],
             "FinishedTime": "",
         }
-        if self._instances.get(instance_id)["Status"] != "Running":
+        if instance["Status"] != "Running":
             task.update(Status="Failed", ErrorCode="InstanceNotRunning", FinishedTime=self._now())
         return task
 
@@ -194,7 +196,8 @@ class Invocations:
         end = time.monotonic() + _DELIVERY_SECONDS
         while (task := self.tasks.get(task_id))["Status"] == "Pending":
             instance = self._instances.records.find(task["InstanceId"])
-            if instance is None or instance["Status"] != "Running":
+            # A whole reboot can pass during one attempt, so the status alone does not reveal it.
+            if instance is None or instance["Status"] != "Running" or _booted_since(instance, task):
                 self._finish(task, "Failed", "InstanceReleased" if instance is None else "InstanceNotRunning")
             elif time.monotonic() > end:
                 self._finish(task, "Aborted", "DeliveryTimeout")
@@ -218,8 +221,7 @@ class Invocations:
             await asyncio.sleep(_POLL_SECONDS)
             return
         if self.tasks.get(task["TaskId"])["Status"] == "Pending":
-            boot = self._instances.get(task["InstanceId"])["BootNumber"]
-            self.tasks.save({**task, "Status": "Running", "BootNumber": boot})
+            self.tasks.save({**task, "Status": "Running"})
 
     def _now(self) -> str:
         return _iso(self._context.now().timestamp())
@@ -254,7 +256,8 @@ def _instance_ids(request: RpcRequest) -> list[str]:
 
 
 def _booted_since(instance: Document, task: Document) -> bool:
-    return bool(instance["BootNumber"] != task["BootNumber"])
+    # A task that an earlier release left pending has no boot number.
+    return bool(instance["BootNumber"] != task.get("BootNumber", instance["BootNumber"]))
 
 
 def error_message(code: str) -> str:

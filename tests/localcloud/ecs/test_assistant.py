@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 from alibabacloud_ecs20140526 import models
 
-from localcloud.machines.runtime import Outcome
+from localcloud.machines.runtime import Command, MachineError, Outcome, PowerEnd
 from tests.localcloud.ecs.cloud import REGION, Ecs, refused
 
 
@@ -77,6 +79,26 @@ def test_command_of_an_earlier_boot_is_interrupted(ecs: Ecs) -> None:
     ecs.start(instance_id)
     ecs.await_status(instance_id, "Running")
     assert ecs.await_result(invoke_id, "Failed").error_code == "ExecutionInterrupted"
+
+
+@pytest.mark.parametrize(
+    ("confirmed", "error"), [(True, "ExecutionInterrupted"), (False, "InstanceNotRunning")]
+)
+def test_command_ends_if_the_machine_reboots_during_its_delivery(
+    ecs: Ecs, monkeypatch: pytest.MonkeyPatch, confirmed: bool, error: str
+) -> None:
+    start_command = ecs.runtime.start_command
+
+    async def start_and_reboot(machine_id: str, command: Command) -> None:
+        monkeypatch.setattr(ecs.runtime, "start_command", start_command)
+        await start_command(machine_id, command)
+        await asyncio.to_thread(ecs.runtime.end_machine, machine_id, PowerEnd.REBOOT)
+        if not confirmed:
+            raise MachineError("the connection to the machine was lost")
+
+    monkeypatch.setattr(ecs.runtime, "start_command", start_and_reboot)
+    invoke_id = ecs.command(ecs.running())
+    assert ecs.await_result(invoke_id, "Failed").error_code == error
 
 
 def test_results_outlive_the_machine(ecs: Ecs) -> None:

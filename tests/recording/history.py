@@ -281,6 +281,9 @@ class History:
                 "a snapshot has not ended the gap"
             )
         self._needs_snapshot = False
+        # During a takeover, a machine that is ahead in the queue can record briefly. A takeover that has
+        # failed logs no end, so this wait may time out.
+        wait_until(lambda: not any(master.is_taking_over for master in self.cluster.masters), 30)
         time.sleep(_SETTLING_SECONDS)
         self._calm_times = [
             *self._calm_times[::3],

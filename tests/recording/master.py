@@ -66,6 +66,10 @@ class Master(EtcdMachine):
         return self.exists and self.log.rfind("recording after") > self.log.rfind("stopped at")
 
     @property
+    def is_taking_over(self):
+        return self.exists and self.log.rfind("taking over") > self.log.rfind("recording after")
+
+    @property
     def is_healthy(self):
         with suppress(subprocess.CalledProcessError):
             self.etcdctl("endpoint", "health")

@@ -428,6 +428,24 @@ def test_any_sign_of_a_problem_makes_wdrip_query_the_masters(
     assert count_commands(cloud) > before
 
 
+@pytest.mark.parametrize(
+    ("change", "is_queried"),
+    [
+        pytest.param(lambda cloud: cloud.api.pods.clear(), False, id="its pod is not listed yet"),
+        pytest.param(CHANGES["a kubelet no longer reports"], True, id="its kubelet no longer reports"),
+        pytest.param(CHANGES["the API server is down"], True, id="it does not answer"),
+    ],
+)
+def test_answer_of_the_only_api_server_confirms_its_member(
+    change, is_queried, cloud: ScriptedCloud, observe_once: ObserveOnce
+) -> None:
+    memory = refresh_memory(Memory(), observe_once(Memory()))
+    del cloud.machines.machines["i-m2"], cloud.api.node_items[MASTERS["i-m2"]]
+    memory = memory.model_copy(update={"last_members": memory.last_members[:1]})
+    change(cloud)
+    assert observe_once(memory).members_read == is_queried
+
+
 def test_masters_are_queried_again_after_an_unhealthy_observation(
     cloud: ScriptedCloud, observe_once: ObserveOnce
 ) -> None:

@@ -69,12 +69,17 @@ def confirmed_members(
 ) -> tuple[EtcdMember, ...] | None:
     """Return the last known members if each is confirmed healthy; None if the masters must be queried.
 
+    Call it only if the API server has just read from etcd.
+
     ready_api_servers: names of the Nodes whose API server pod is Ready. A Node counts only while its kubelet
     renews its lease.
     """
     members = memory.last_members
     masters = [machine for machine in machines if machine.role == names.ROLE_MASTER]
-    serving_nodes = {node.name for node in nodes if _has_fresh_lease(node, at)} & set(ready_api_servers)
+    serving_nodes = {node.name for node in nodes if _has_fresh_lease(node, at)}
+    # A single master has sent the answer itself. Its pod's status lags behind after the kubelet has started.
+    if len(masters) > 1:
+        serving_nodes &= set(ready_api_servers)
     all_serve = all(
         machine.is_confirmed
         and machine.status == "Running"

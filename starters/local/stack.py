@@ -176,6 +176,10 @@ class LocalStack:
         command += ["--port", str(ports["temporal"]), "--ui-port", str(ports["webUi"])]
         command += ["--metrics-port", str(ports["temporalMetrics"])]
         command += ["--db-filename", str(self.state_dir / "temporal.db")]
+        # By default SQLite syncs each commit. While the local cloud's machines install their software on the
+        # same disk, that stalls every workflow for seconds. With these settings, a power cut of the host can
+        # lose the latest commits, but cannot corrupt the database.
+        command += ["--sqlite-pragma", "journal_mode=WAL", "--sqlite-pragma", "synchronous=NORMAL"]
         for attribute in names.SEARCH_ATTRIBUTES:
             command += ["--search-attribute", f"{attribute}=Keyword"]
         # With the default of 20, a server dispatches at most twenty tasks a second.

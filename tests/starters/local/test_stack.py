@@ -103,6 +103,8 @@ def test_up_is_idempotent_restarts_and_promotes_and_down_asks_and_leaves_nothing
     assert "there is no configuration file" in follow(capsys, "up", "--state", str(stack.state_dir))
     first = _pids(stack)
     assert all(first.values())
+    # Without the write-ahead log, every commit would wait for the disk that the machines share.
+    assert (stack.state_dir / "temporal.db-wal").exists()
     output = capsys.readouterr().out
     assert "cannot start yet" in output
     assert "Web UI http://127.0.0.1:" in output

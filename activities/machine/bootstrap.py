@@ -8,7 +8,7 @@ import re
 from collections.abc import Sequence
 from contextlib import suppress
 
-from activities.machine.run_command import log_tail, run_operation, start_unattended, with_package_remedy
+from activities.machine.run_command import log_tail, run_operation, with_package_remedy
 from activities.store.packages import (
     choose_images_archive,
     choose_worker_archive,
@@ -158,7 +158,7 @@ def _load_other_images(clients: Clients, task: NodeTask) -> None:
 
 
 def load_images(
-    clients: Clients, task: NodeTask, package: PackageEntry, *, with_kubeadm: bool = False, wait: bool = True
+    clients: Clients, task: NodeTask, package: PackageEntry, *, with_kubeadm: bool = False
 ) -> None:
     """Give the machine the kube-proxy and CoreDNS images of a package other than the installed one."""
     choose = choose_worker_archive if with_kubeadm else choose_images_archive
@@ -167,9 +167,7 @@ def load_images(
     url = bucket.presigned_get(archive.key, URL_SECONDS)
     repository = image_repository(task.record.config)
     operation = change_operations.load_images(url, archive, repository, with_kubeadm=with_kubeadm)
-    operation = with_package_remedy(operation, bucket.name, archive)
-    send = run_operation if wait else start_unattended
-    send(clients.ecs(task.record.provider), task.machine.instance_id, operation)
+    run(clients, task, with_package_remedy(operation, bucket.name, archive))
 
 
 def install_addons(clients: Clients, task: NodeTask, addons: Sequence[AddonEntry]) -> None:

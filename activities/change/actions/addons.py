@@ -46,7 +46,7 @@ def update_addons(clients: Clients, record: ClusterRecord) -> list[str]:
     notes: list[str] = []
     with cluster_api(clients, record) as api:
         if record.software is not None and (changed := list_changed_images(record)):
-            # Load the images on machines that joined during LoadImages. Other machines skip the download.
+            # LoadImages left out the old masters, and machines that joined meanwhile. Others skip this.
             notes += distribute_images(clients, record, record.software)
             for name in changed:
                 notes += _update_image(clients, record, api, name, record.software)

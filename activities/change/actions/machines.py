@@ -34,25 +34,27 @@ TRIES = 2
 
 
 def load_images(clients: Clients, record: ClusterRecord) -> list[str]:
-    """Load the add-on images of the stage's package, and of the optional add-ons, on every machine.
+    """Load the images of the optional add-ons on every machine, and the stage's package's on worker nodes.
 
-    It does not wait for the masters: they are replaced next, and `UpdateAddons` checks every machine again.
+    The masters are replaced next. If one remains, `UpdateAddons` gives it the images before it needs them.
     """
     stage = record.change.stage if record.change else None
-    return distribute_images(clients, record, stage.package if stage else None, waits_for_masters=False)
+    return distribute_images(clients, record, stage.package if stage else None, workers_only=True)
 
 
 def distribute_images(
-    clients: Clients, record: ClusterRecord, package: PackageEntry | None, *, waits_for_masters: bool = True
+    clients: Clients, record: ClusterRecord, package: PackageEntry | None, *, workers_only: bool = False
 ) -> list[str]:
-    """Load the images of the optional add-ons, and of this package's add-ons, on every machine."""
+    """Load the images of the optional add-ons, and of this package's add-ons, on every machine.
+
+    workers_only: the masters do not get this package's images.
+    """
     trusted_package = bootstrap.find_trusted_package(clients, record, package) if package else None
     addons = bootstrap.find_trusted_addons(clients, record)
 
     def load(task: NodeTask) -> None:
-        if trusted_package is not None:
-            wait = waits_for_masters or task.machine.role == names.ROLE_WORKER
-            bootstrap.load_images(clients, task, trusted_package, wait=wait)
+        if trusted_package is not None and (task.machine.role == names.ROLE_WORKER or not workers_only):
+            bootstrap.load_images(clients, task, trusted_package)
         bootstrap.install_addons(clients, task, addons)
 
     return run_on_machines(clients, record, "the add-on images", load)

@@ -19,7 +19,7 @@ class StageKind(StoredEnum):
     """Start `package` on the newest backup, in a sandbox."""
     BACK_UP = "BackUp"
     LOAD_IMAGES = "LoadImages"
-    """Load the add-on images of `package` on every machine."""
+    """Load the add-on images of `package` on the worker nodes, and those of optional add-ons everywhere."""
     UPDATE_STACK = "UpdateStack"
     """Add zones, and set the allow-list."""
     CONFIGURE_MACHINES = "ConfigureMachines"

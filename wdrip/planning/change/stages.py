@@ -180,7 +180,7 @@ def _upgrade_masters(
     if rehearse:
         yield ChangeStage(kind=StageKind.REHEARSE, title=f"Rehearse {software} in a sandbox", package=new)
     yield _BACK_UP
-    title = f"Give every machine the add-on images of {version}"
+    title = f"Give the worker nodes the add-on images of {version}"
     yield ChangeStage(kind=StageKind.LOAD_IMAGES, title=title, package=new)
     template = Template(config=config, software=new, worker_software=workers)
     yield ChangeStage(

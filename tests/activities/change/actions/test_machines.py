@@ -44,21 +44,21 @@ def install(cluster, record, machine, role):
     ]
 
 
-def test_every_joined_machine_gets_the_images_and_a_foreign_node_is_named(cluster):
+def test_every_joined_worker_gets_the_images_and_a_foreign_node_is_named(cluster):
     cluster.add("i-4", "worker")
     cluster.cloud.api.node_items["edge"] = node_item("edge")
     (note,) = load(cluster)
     assert note.endswith("did not get the add-on images: edge")
-    assert sorted(cluster.operations()) == [(f"i-{number}", "load-images") for number in (1, 2, 3)]
+    assert sorted(cluster.operations()) == [(f"i-{number}", "load-images") for number in (2, 3)]
     assert "kube-proxy:v1.37.3 coredns:v1.14.6" in cluster.script("load-images")
 
 
 def test_machines_without_the_images_are_named_and_the_others_get_them(cluster):
     cluster.cloud.machines.broken.add("i-2")
-    cluster.cloud.machines.stop_instance("i-3", force=True)
-    with pytest.raises(PermanentError, match=r"^2 of 3 machines .*: i-2: .*it broke.*, i-3: it is Stopp"):
+    cluster.cloud.machines.stop_instance("i-1", force=True)
+    with pytest.raises(PermanentError, match=r"^2 of 3 machines .*: i-1: it is Stopp.*, i-2: .*it broke"):
         load(cluster)
-    assert ("i-1", "load-images") in cluster.operations()
+    assert ("i-3", "load-images") in cluster.operations()
 
 
 def test_held_machine_gets_the_images_if_it_can_and_fails_no_stage(cluster):
@@ -71,12 +71,13 @@ def test_held_machine_gets_the_images_if_it_can_and_fails_no_stage(cluster):
 def test_master_must_have_the_images_only_when_the_add_ons_are_updated(cluster):
     cluster.cloud.machines.broken.add("i-1")
     assert load(cluster) == []
+    assert ("i-1", "load-images") not in cluster.operations()
     with pytest.raises(PermanentError, match=r"^1 of 3 machines .*: i-1: .*it broke"):
         cluster.run(distribute_images, cluster.cloud, cluster.record, NEW)
 
 
 def test_machine_that_is_released_meanwhile_is_no_failure(cluster, monkeypatch):
-    def release(_clients, task, _package, **_):
+    def release(_clients, task, _package):
         del cluster.cloud.machines.machines[task.machine.instance_id]
         raise PermanentError("no such instance")
 

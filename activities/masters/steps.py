@@ -143,7 +143,7 @@ class MasterSteps:
     @attempt_activity("move_leader")
     def move_leader(self, task: StepCall) -> None:
         """Move etcd's leadership to the member `target.to_member_id`."""
-        ecs, members = self._read_etcd(task)
+        ecs, members = self._recall_etcd(task)
         run_on_voter(ecs, members, etcd.move_etcd_leader(task.act.target.to_member_id))
 
     @attempt_activity("defragment")

@@ -1,4 +1,4 @@
-"""The steps of a master's join skip the commands whose result is fresh, and only those."""
+"""The steps that replace a master skip the commands whose result is fresh, and only those."""
 
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
@@ -31,19 +31,25 @@ def sent(cloud):
     return [name for _, name, _ in cloud.machines.commands]
 
 
-@pytest.mark.parametrize("step", [StepKind.JOIN_ETCD, StepKind.PROMOTE_MEMBER])
+@pytest.mark.parametrize(
+    ("step", "method"),
+    [
+        (StepKind.JOIN_ETCD, "join_etcd"),
+        (StepKind.PROMOTE_MEMBER, "promote_member"),
+        (StepKind.MOVE_LEADER, "move_leader"),
+    ],
+)
 @pytest.mark.parametrize(
     ("minutes", "attempt", "queries"), [(0, 1, 0), (1, 1, 1), (-1, 1, 1), (0, 2, 1)], ids=str
 )
 def test_members_are_read_again_unless_the_pass_has_just_read_them(
-    cloud, record, step, minutes, attempt, queries
+    cloud, record, step, method, minutes, attempt, queries
 ):
     steps = masters(cloud, record)
     remember(cloud, record, last_members=read_report(REPORT), members_read=ago(minutes))
     environment = ActivityEnvironment()
     environment.info = replace(environment.info, attempt=attempt, scheduled_time=ago(0))
-    method = steps.join_etcd if step is StepKind.JOIN_ETCD else steps.promote_member
-    result = environment.run(method, task(record, step, instance_id="i-m2"))
+    result = environment.run(getattr(steps, method), task(record, step, instance_id="i-m2", to_member_id="1"))
     assert outcomes(result) == [("i-m2", Outcome.DONE)]
     assert sent(cloud).count("list-etcd-members") == queries
 

@@ -26,6 +26,7 @@ from starters.shared.recovery import run_recovery
 from starters.view.change import describe_upgraded, format_plan, format_report
 from starters.view.documents import TABLES, format_document
 from starters.view.follow import follow
+from wdrip.clients.alibaba import import_sdks
 from wdrip.errors import InvalidInput, SeveralInvalid, WdripError
 from wdrip.models.api.conditions import Reason
 from wdrip.models.apply.plan import ChangePlan, ChangeRequest
@@ -77,7 +78,10 @@ async def change_cluster(name: str, request: ChangeRequest, options: ChangeOptio
     target = await _Target.find(name, from_file=request.config is not None)
     request = target.complete_request(request, options)
     request, setups = await asyncio.to_thread(_separate_setups, target, request)
-    plan = await request_plan(target.client, request, target.record)
+    # The price needs the cloud's SDKs, which take as long to import as the worker takes to plan.
+    plan, _ = await asyncio.gather(
+        request_plan(target.client, request, target.record), asyncio.to_thread(import_sdks)
+    )
     has_price = not (plan.is_empty or plan.finalize or request.rotate)
     price = await asyncio.to_thread(_estimate_price, target, plan) if has_price else None
     print(format_plan(plan, options.output, price), flush=True)

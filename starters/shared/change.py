@@ -79,9 +79,8 @@ async def change_cluster(name: str, request: ChangeRequest, options: ChangeOptio
     request = target.complete_request(request, options)
     request, setups = await asyncio.to_thread(_separate_setups, target, request)
     # The price needs the cloud's SDKs, which take as long to import as the worker takes to plan.
-    plan, _ = await asyncio.gather(
-        request_plan(target.client, request, target.record), asyncio.to_thread(import_sdks)
-    )
+    imports = [] if request.rotate or request.finalize else [asyncio.to_thread(import_sdks)]
+    plan, *_ = await asyncio.gather(request_plan(target.client, request, target.record), *imports)
     has_price = not (plan.is_empty or plan.finalize or request.rotate)
     price = await asyncio.to_thread(_estimate_price, target, plan) if has_price else None
     print(format_plan(plan, options.output, price), flush=True)

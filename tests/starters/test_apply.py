@@ -158,6 +158,7 @@ def test_an_upgrade_is_planned_rehearsed_and_followed_and_yes_alone_recovers_not
     assert upgrade.main([cluster, "--back", "--yes"]) == 0
     assert f"wdrip approve {cluster}" in capsys.readouterr().err
     assert user.world.index[cluster].software == NEW
+    monkeypatch.setattr("starters.shared.change.import_sdks", lambda: pytest.fail("no price needs them"))
     assert upgrade.main([cluster, "--finalize", "--yes"]) == 0
     assert user.world.index[cluster].way_back is None
     assert "price" not in capsys.readouterr().out

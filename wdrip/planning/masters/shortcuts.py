@@ -1,4 +1,4 @@
-"""What a step of a master's join need not repeat, because the pass or the step before it has just done it."""
+"""What a step on a master need not repeat, because the pass or the step before it has just done it."""
 
 from datetime import datetime, timedelta
 

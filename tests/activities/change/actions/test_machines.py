@@ -1,4 +1,4 @@
-"""Both versions' add-on images reach every machine: those that run, and those that join later."""
+"""Machines get the add-on images that they need, whether they already run or join later."""
 
 import pytest
 

@@ -78,11 +78,7 @@ async def change_cluster(name: str, request: ChangeRequest, options: ChangeOptio
     target = await _Target.find(name, from_file=request.config is not None)
     request = target.complete_request(request, options)
     request, setups = await asyncio.to_thread(_separate_setups, target, request)
-    # The price needs the cloud's SDKs, which take as long to import as the worker takes to plan.
-    imports = [] if request.rotate or request.finalize else [asyncio.to_thread(import_sdks)]
-    plan, *_ = await asyncio.gather(request_plan(target.client, request, target.record), *imports)
-    has_price = not (plan.is_empty or plan.finalize or request.rotate)
-    price = await asyncio.to_thread(_estimate_price, target, plan) if has_price else None
+    plan, price = await _plan_with_price(target, request)
     print(format_plan(plan, options.output, price), flush=True)
     if plan.blocking:
         raise SeveralInvalid(plan.blocking)
@@ -158,6 +154,16 @@ async def rehearse_upgrade(name: str, request: ChangeRequest, options: ChangeOpt
     else:
         print(format_document("Rehearsal", report.model_dump(mode="json"), options.output))
     return DONE if report.passed else FAILED
+
+
+async def _plan_with_price(target: _Target, request: ChangeRequest) -> tuple[ChangePlan, HourlyPrice | None]:
+    """Return the worker's plan, and its price unless the plan cannot change what is billed."""
+    planning = request_plan(target.client, request, target.record)
+    if request.rotate or request.finalize:
+        return await planning, None
+    # The price needs the cloud's SDKs, which take as long to import as the worker takes to plan.
+    plan, _ = await asyncio.gather(planning, asyncio.to_thread(import_sdks))
+    return plan, None if plan.is_empty else await asyncio.to_thread(_estimate_price, target, plan)
 
 
 def _estimate_price(target: _Target, plan: ChangePlan) -> HourlyPrice:

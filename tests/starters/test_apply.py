@@ -210,8 +210,10 @@ def test_an_upgrade_prints_only_its_own_finished_steps(cluster: str, capsys: Out
         return set(re.findall(r"】\((.*)\) \[(\w+), \S+ (\S+)", capsys.readouterr().out))
 
     assert scale.main([cluster, "--replicas", "2", "--wait"]) == 0
-    scaled = read_rows()
+    # Only steps that name their machine are distinct: each operation may take a backup in the same second.
+    scaled = {row for row in read_rows() if "i-master" in row[0]}
+    assert scaled
     assert upgrade.main([cluster, "--kubernetes", NEW.versions.kubernetes, "--no-rehearsal", "--yes"]) == 0
     upgraded = read_rows()
     assert {status for _, status, _ in upgraded} == {"Done"}
-    assert scaled.isdisjoint(upgraded)
+    assert not scaled & upgraded

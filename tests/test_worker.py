@@ -45,6 +45,7 @@ from wdrip.names import (
     METRIC_PASSES_DELAY,
     METRIC_RECOVERABLE_SINCE,
     METRIC_THROTTLED_CALLS,
+    backup_schedule_id,
     logs_prefix,
 )
 from wdrip.planning.events.metrics import DESCRIPTIONS
@@ -122,11 +123,19 @@ async def test_real_activities_create_and_delete_with_the_documented_metrics_and
     await assert_no_secret_is_recorded(stage, cloud, record)
     await assert_documented_metrics_are_served(metrics_address)
 
+    # The schedule is real, and may fire at any moment. Triggering it makes the outcome the same in every run.
+    await stage.client.get_schedule_handle(backup_schedule_id(stage.name)).trigger()
+    await stage.until_seen("a backup to begin", lambda: "backup" in folders_of(stage.name, cloud))
     await stage.delete()
     await stage.result()
     assert cloud.machines.machines == {}
     assert [stack.deleted for stack in cloud.stacks.stacks.values()] == [True]
-    assert {key.split("/")[1] for key in cloud.oss.objects if stage.name in key} == {"history"}
+    assert folders_of(stage.name, cloud) == {"backup", "history"}
+
+
+def folders_of(cluster: str, cloud: MemoryCloud) -> set[str]:
+    """The folders of the bucket that have objects of the cluster."""
+    return {key.split("/")[1] for key in list(cloud.oss.objects) if cluster in key}
 
 
 async def assert_documented_metrics_are_served(address: str) -> None:

@@ -69,10 +69,13 @@ class Backups(ActivityGroup):
 
         A retry with the same attempt id resumes, or returns the finished backup. The entry is written last:
         objects without an entry are garbage, which retention deletes. Raises PermanentError if the snapshot
-        is damaged or its upload is incomplete.
+        is damaged, if its upload is incomplete, or if the backup would begin during the cluster's deletion.
         """
         record = read_record(self._clients, task.cluster)
         store = self._store(record)
+        # A backup that has begun may still finish during a delete, because it would be the cluster's last.
+        if record.phase is Phase.DELETING and store.find_claim(task.attempt_id) is None:
+            raise being_deleted_error(record)
         # `from_survivor` marks the backup before a recovery, when etcd may have lost its quorum.
         min_revision = _hold_newest(store, record.uid) if task.from_survivor else None
         date, claim = store.claim(task.attempt_id, clock.now())
@@ -363,6 +366,11 @@ def read_running_cluster(clients: Clients, request: BackupRequest) -> ClusterRec
     if request.epoch != record.epoch and (owner := find_owner(bucket, record.uid)):
         require_installation(record.name, owner, clients.installation())
     return record
+
+
+def being_deleted_error(record: ClusterRecord) -> PermanentError:
+    """Return the error that keeps a retry from writing objects again that the delete may have removed."""
+    return PermanentError(f"cluster {record.name} is being deleted")
 
 
 def recall_memory(clients: Clients, record: ClusterRecord) -> Memory:

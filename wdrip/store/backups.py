@@ -171,12 +171,18 @@ class BackupStore:
                 return index
         raise PermanentError(f"backups of {self._cluster} change faster than their index can be written")
 
-    def claim(self, attempt_id: str, now: datetime) -> tuple[str, BackupClaim]:
-        """Claim a date for this attempt and return it with the attempt's progress. Idempotent."""
+    def find_claim(self, attempt_id: str) -> tuple[str, BackupClaim] | None:
+        """Return the date that this attempt has claimed, with the attempt's progress; None if it has none."""
         for date in self._dates_with(names.backup_claim_key):
             existing = self._read_claim(date)
             if existing is not None and existing.attempt_id == attempt_id:
                 return date, existing
+        return None
+
+    def claim(self, attempt_id: str, now: datetime) -> tuple[str, BackupClaim]:
+        """Claim a date for this attempt and return it with the attempt's progress. Idempotent."""
+        if found := self.find_claim(attempt_id):
+            return found
         claim = BackupClaim(attempt_id=attempt_id)
         while True:
             date = next_date(now, self._dates(self.sizes()))

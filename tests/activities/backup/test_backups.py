@@ -37,7 +37,7 @@ from wdrip.errors import InvalidInput, PermanentError, TemporaryError
 from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.backup.index import DATE_FORMAT, BackupEntry, BackupIndex, Quality
 from wdrip.models.backup.requests import BackupRequest, RetentionResult
-from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.cluster.record import ClusterRecord, Phase
 from wdrip.models.config.backup_policy import BackupPolicy
 from wdrip.models.recovery.plan import RecoveryPlan
 from wdrip.nodes.launcher import ExitCode
@@ -360,6 +360,28 @@ def test_deleting_a_claim_aborts_its_upload(harness: Harness, cloud: ScriptedClo
     harness.store.delete(names.backup_claim_key(harness.record.name, date))
     assert cloud.oss.aborted == [(names.backup_key(harness.record.name, date), "upload-1")]
     assert harness.keys(date) == []
+
+
+def test_retried_backup_resumes_during_a_delete_until_the_backups_are_deleted(harness: Harness) -> None:
+    date, _ = harness.store.claim("first", datetime.now(UTC))
+    harness.record = harness.record.model_copy(update={"phase": Phase.DELETING})
+    assert harness.take("first").date == date
+
+    harness.run(Backups(harness.cloud.clients()).remove_backups, harness.record)
+    with pytest.raises(PermanentError, match="is being deleted"):
+        harness.take("first")
+    assert harness.store.sizes() == {}
+
+
+def test_retried_drill_does_not_rebuild_the_index_that_a_delete_has_removed(harness: Harness) -> None:
+    harness.take("first")
+    harness.record = harness.record.model_copy(update={"phase": Phase.DELETING})
+    harness.store.delete(names.backup_index_key(harness.record.name))
+    remaining = harness.store.sizes()
+
+    with pytest.raises(PermanentError, match="is being deleted"):
+        harness.verify()
+    assert harness.store.sizes() == remaining
 
 
 def test_backup_in_use_is_not_deleted(harness: Harness) -> None:

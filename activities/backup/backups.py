@@ -73,12 +73,13 @@ class Backups(ActivityGroup):
         """
         record = read_record(self._clients, task.cluster)
         store = self._store(record)
+        begun = store.find_claim(task.attempt_id) if is_torn_down(record) else None
         # A backup that has begun may still finish during a delete, because it would be the cluster's last.
-        if record.phase is Phase.DELETING and store.find_claim(task.attempt_id) is None:
-            raise being_deleted_error(record)
+        if begun is None:
+            refuse_if_torn_down(record)
         # `from_survivor` marks the backup before a recovery, when etcd may have lost its quorum.
         min_revision = _hold_newest(store, record.uid) if task.from_survivor else None
-        date, claim = store.claim(task.attempt_id, clock.now())
+        date, claim = begun or store.claim(task.attempt_id, clock.now())
         entry = store.entry(date) or self._create_backup(record, store, date, claim, min_revision)
         if task.from_survivor:
             # Protect this backup from retention, so that a recovery from the wrong backup can be undone.
@@ -368,9 +369,15 @@ def read_running_cluster(clients: Clients, request: BackupRequest) -> ClusterRec
     return record
 
 
-def being_deleted_error(record: ClusterRecord) -> PermanentError:
-    """Return the error that keeps a retry from writing objects again that the delete may have removed."""
-    return PermanentError(f"cluster {record.name} is being deleted")
+def is_torn_down(record: ClusterRecord) -> bool:
+    """True during a delete, and after a failed one, which may have removed the backups all the same."""
+    return record.phase in (Phase.DELETING, Phase.FAILED)
+
+
+def refuse_if_torn_down(record: ClusterRecord) -> None:
+    """Raise PermanentError, so that a retry does not write objects again that a delete has removed."""
+    if is_torn_down(record):
+        raise PermanentError(f"cluster {record.name} is {record.phase}, so no backup or drill begins")
 
 
 def recall_memory(clients: Clients, record: ClusterRecord) -> Memory:

@@ -4,7 +4,7 @@ from functools import partial
 
 from temporalio import activity
 
-from activities.backup.backups import being_deleted_error, read_running_cluster, recall_memory
+from activities.backup.backups import read_running_cluster, recall_memory, refuse_if_torn_down
 from activities.backup.delta_proof import find_previous, prove_deltas
 from activities.backup.snapshots import Snapshots
 from activities.store.records import find_backup_bucket, read_record
@@ -22,7 +22,7 @@ from wdrip.models.backup.index import (
     VerificationKind,
 )
 from wdrip.models.backup.requests import BackupRequest, VerifyResult
-from wdrip.models.cluster.record import ClusterRecord, Phase
+from wdrip.models.cluster.record import ClusterRecord
 from wdrip.nodes.replay import NO_CHANGES, ReplayFile
 from wdrip.planning.backup.schedule import choose_backup_to_drill
 from wdrip.planning.facts.overload import list_overloaded
@@ -54,8 +54,7 @@ class Drills(ActivityGroup):
         could not finish the drill (which does not make the backup bad) or the cluster is being deleted.
         """
         record = read_record(self._clients, task.cluster)
-        if record.phase is Phase.DELETING:
-            raise being_deleted_error(record)
+        refuse_if_torn_down(record)
         store = self._store(record)
         index, damage = _read_or_rebuild_index(store)
         entry = _choose_backup(index, task)

@@ -82,7 +82,8 @@ def test_stored_objects_are_saved_with_the_snapshot(
 
 def test_backup_uses_temporals_clock_not_the_workers(harness: Harness) -> None:
     """Its date, its age and how long it counts as unfinished are compared by other workers."""
-    temporals = datetime.now(UTC) - timedelta(minutes=14)
+    # The start of a minute, so that the backup's date and its time fall into the same one.
+    temporals = datetime.now(UTC).replace(second=0, microsecond=0) - timedelta(minutes=14)
 
     def take() -> BackupEntry:
         clock.synchronize(temporals)
@@ -362,24 +363,28 @@ def test_deleting_a_claim_aborts_its_upload(harness: Harness, cloud: ScriptedClo
     assert harness.keys(date) == []
 
 
-def test_retried_backup_resumes_during_a_delete_until_the_backups_are_deleted(harness: Harness) -> None:
+@pytest.mark.parametrize("phase", [Phase.DELETING, Phase.FAILED])
+def test_retried_backup_resumes_until_a_delete_removes_the_backups(phase: Phase, harness: Harness) -> None:
     date, _ = harness.store.claim("first", datetime.now(UTC))
-    harness.record = harness.record.model_copy(update={"phase": Phase.DELETING})
+    harness.record = harness.record.model_copy(update={"phase": phase})
     assert harness.take("first").date == date
 
     harness.run(Backups(harness.cloud.clients()).remove_backups, harness.record)
-    with pytest.raises(PermanentError, match="is being deleted"):
+    with pytest.raises(PermanentError, match=f"is {phase}"):
         harness.take("first")
     assert harness.store.sizes() == {}
 
 
-def test_retried_drill_does_not_rebuild_the_index_that_a_delete_has_removed(harness: Harness) -> None:
+@pytest.mark.parametrize("phase", [Phase.DELETING, Phase.FAILED])
+def test_retried_drill_does_not_rebuild_the_index_that_a_delete_removed(
+    phase: Phase, harness: Harness
+) -> None:
     harness.take("first")
-    harness.record = harness.record.model_copy(update={"phase": Phase.DELETING})
+    harness.record = harness.record.model_copy(update={"phase": phase})
     harness.store.delete(names.backup_index_key(harness.record.name))
     remaining = harness.store.sizes()
 
-    with pytest.raises(PermanentError, match="is being deleted"):
+    with pytest.raises(PermanentError, match=f"is {phase}"):
         harness.verify()
     assert harness.store.sizes() == remaining
 

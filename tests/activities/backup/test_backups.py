@@ -375,6 +375,26 @@ def test_retried_backup_resumes_until_a_delete_removes_the_backups(phase: Phase,
     assert harness.store.sizes() == {}
 
 
+def test_claim_that_a_delete_removes_as_a_retry_begins_is_not_written_again(
+    harness: Harness, cloud: ScriptedCloud, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    harness.store.claim("first", datetime.now(UTC))
+    harness.record = harness.record.model_copy(update={"phase": Phase.DELETING})
+    cloud.machines.machines.clear()
+    find_claim = BackupStore.find_claim
+
+    def find_and_remove(store: BackupStore, attempt_id: str) -> Any:
+        found = find_claim(store, attempt_id)
+        for key in store.sizes():
+            store.delete(key)
+        return found
+
+    monkeypatch.setattr(BackupStore, "find_claim", find_and_remove)
+    with pytest.raises(TemporaryError):
+        harness.take("first")
+    assert harness.store.sizes() == {}
+
+
 @pytest.mark.parametrize("phase", [Phase.DELETING, Phase.FAILED])
 def test_retried_drill_does_not_rebuild_the_index_that_a_delete_removed(
     phase: Phase, harness: Harness

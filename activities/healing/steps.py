@@ -7,9 +7,10 @@ from temporalio import activity
 
 from activities.api.session import await_node, cluster_api
 from activities.machine.bootstrap import prepare_disks, replace_kubelet_certificate
+from activities.machine.consent import check_local_volumes
 from activities.machine.drain import drain
 from activities.machine.join import NodeJoiner
-from activities.machine.local_data import check_local_volumes, list_pods_with_data, recall_mounts
+from activities.machine.local_data import list_pods_with_data, recall_mounts
 from activities.machine.lookup import (
     await_running,
     await_status,

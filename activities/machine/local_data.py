@@ -1,27 +1,20 @@
-"""Reading what runs on machines, and the last check before a machine or its system disk is destroyed."""
+"""Reading what runs on machines, and which data they hold."""
 
 from collections.abc import Iterable, Mapping, Sequence
-from types import MappingProxyType
 
 from activities.machine.drain import read_pods
 from activities.store.memory import read_memory
 from activities.support.clients import Clients
 from wdrip import names
 from wdrip.clients.kubernetes.api import ClusterApi
-from wdrip.clients.kubernetes.objects.custom_resources import node_pool_state
 from wdrip.clients.kubernetes.objects.fields import Json, get_map
 from wdrip.clients.kubernetes.objects.nodes import attachable_volumes, node_capacity
 from wdrip.clients.kubernetes.objects.pods import pod_state
 from wdrip.clients.kubernetes.objects.volumes import volume_states, with_volumes
-from wdrip.errors import PermanentError, WdripError
+from wdrip.errors import WdripError
 from wdrip.models.cluster.record import ClusterKey
-from wdrip.models.observation.cluster import MachineState
 from wdrip.models.observation.workload import NodeData, Workload
-from wdrip.planning.workloads.volumes import VolumeLocations, describe_deleted, has_consent, why_held
-
-
-class MachineHeldError(PermanentError):
-    """The machine has, or may have, local volumes, and no user has consented to their loss."""
+from wdrip.planning.workloads.volumes import VolumeLocations
 
 
 def read_workload(api: ClusterApi) -> Workload:
@@ -73,14 +66,6 @@ def read_node_data(api: ClusterApi, node: str, mounted_before: Iterable[str] = (
         return NodeData(unknown=str(error))
 
 
-def list_local_claims(api: ClusterApi, node: str, mounted_before: Iterable[str]) -> set[str]:
-    """Return the claims (`namespace/name`) of the Node's local volumes, or raise MachineHeldError."""
-    data = read_node_data(api, node, mounted_before)
-    if data.unknown:
-        raise MachineHeldError(f"its volumes cannot be read: {data.unknown}")
-    return {volume.claim for volume in data.volumes if volume.claim}
-
-
 def list_pods_with_data(api: ClusterApi, node: str) -> list[str]:
     """Return the Node's pods that use a local volume, or all pods with a claim if volumes cannot be read."""
     data = read_node_data(api, node)
@@ -88,34 +73,6 @@ def list_pods_with_data(api: ClusterApi, node: str) -> list[str]:
         return [pod for volume in data.volumes for pod in volume.pods]
     pods = read_pods(api, node)
     return [] if isinstance(pods, str) else [pod.full_name for pod in pods if pod.claims]
-
-
-def check_local_volumes(
-    api: ClusterApi,
-    machine: MachineState,
-    *,
-    user_requested: bool,
-    mounts: Mapping[str, Sequence[str]] = MappingProxyType({}),
-) -> str:
-    """Describe the machine's local volumes. Raises MachineHeldError if their loss lacks a user's consent.
-
-    Call it immediately before the machine or its system disk is deleted.
-    user_requested: a user has asked for the removal, which counts as consent.
-    mounts: the result of `recall_mounts`.
-    """
-    if not machine.private_ip:
-        return ""
-    data = read_node_data(api, machine.node_name, mounts.get(machine.node_name, ()))
-    hold_reason = why_held(machine.instance_id, machine.node_name, data)
-    if hold_reason and not user_requested:
-        node = api.node(machine.node_name)
-        if node is None and data.unknown:
-            # The machine has never joined, or a user has deleted its Node.
-            return ""
-        pool = api.node_pool(machine.node_pool) if machine.node_pool else None
-        if not has_consent(node, node_pool_state(pool).spec if pool else None):
-            raise MachineHeldError(hold_reason)
-    return describe_deleted(data)
 
 
 def _pool_of(node: Json) -> str:

@@ -7,6 +7,7 @@ from functools import partial
 
 from temporalio import activity
 
+from activities.machine.consent import check_local_volumes, list_local_claims
 from activities.machine.drain import (
     await_copies,
     check_last_replicas,
@@ -14,7 +15,7 @@ from activities.machine.drain import (
     read_unready,
     record_ready_counts,
 )
-from activities.machine.local_data import check_local_volumes, list_local_claims, read_workload
+from activities.machine.local_data import read_workload
 from activities.machine.node_labels import carry_over
 from activities.support.waiting import WaitHeartbeat, pause
 from wdrip.clients.kubernetes.api import ClusterApi

@@ -12,7 +12,7 @@ from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import MachineState, RetiredMachine
 from wdrip.planning.facts.subscriptions import why_subscription_holds
 from wdrip.planning.masters.held import NODE_LOST, make_hold_tag, why_still_held
-from wdrip.planning.workloads.volumes import describe_deleted, why_held
+from wdrip.planning.workloads.consent import describe_deleted, why_held
 
 
 def hold_master(ecs: EcsClient, api: ClusterApi, machine: MachineState, held_for: str = "") -> str:

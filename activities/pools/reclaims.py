@@ -43,7 +43,7 @@ from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.pools.drain import DrainOutcome, ReclaimPolicy
 from wdrip.planning.pools.reclaims import count_replacements, place_replacements
 from wdrip.planning.pools.spec import zones_for
-from wdrip.planning.workloads.volumes import describe_deleted
+from wdrip.planning.workloads.consent import describe_deleted
 
 _QUERY_SECONDS = 10
 

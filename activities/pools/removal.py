@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from activities.api.admission import why_pods_cannot_move
 from activities.api.session import cluster_api
+from activities.machine.consent import MachineHeldError, check_local_volumes, list_local_claims
 from activities.machine.drain import (
     await_copies,
     check_last_replicas,
@@ -14,14 +15,7 @@ from activities.machine.drain import (
     read_unready,
     write_evicted,
 )
-from activities.machine.local_data import (
-    MachineHeldError,
-    check_local_volumes,
-    list_local_claims,
-    read_node_data,
-    read_workload,
-    recall_mounts,
-)
+from activities.machine.local_data import read_node_data, read_workload, recall_mounts
 from activities.machine.lookup import delete_and_await, find_machine, machines_in_service
 from activities.machine.node_labels import (
     carry_over,

@@ -12,7 +12,7 @@ from wdrip.models.cluster.changes import begin_change
 from wdrip.models.observation.workload import LocalVolume, NodeData
 from wdrip.models.reconcile.decision import Act, StepKind, Target, Wait
 from wdrip.models.reconcile.memory import Outcome
-from wdrip.planning.workloads.volumes import describe_deleted, why_held
+from wdrip.planning.workloads.consent import describe_deleted, why_held
 from workflows.cluster.changes import enforce_deadline
 from workflows.cluster.step_runner import _describe_step_failure, _make_note
 

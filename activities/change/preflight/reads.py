@@ -38,10 +38,10 @@ from wdrip.planning.change.preflight.scope import Scope
 from wdrip.planning.facts.topology import instance_of
 from wdrip.planning.pools.autoscaler.template import GPU
 from wdrip.planning.pools.node_labels import find_user_labels
+from wdrip.planning.workloads.consent import has_consent
 from wdrip.planning.workloads.removal import RemovalCost
 from wdrip.planning.workloads.reservation import Reservation
 from wdrip.planning.workloads.scheduling import CPU, MEMORY
-from wdrip.planning.workloads.volumes import has_consent
 
 NAMESPACES = ApiResource(version="v1", kind="Namespace", plural="namespaces", namespaced=False)
 API_SERVICES = ApiResource(

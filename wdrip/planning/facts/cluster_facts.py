@@ -30,7 +30,7 @@ from wdrip.planning.facts.outdated_masters import OutdatedMasters
 from wdrip.planning.facts.retries import MAX_TRIES, RECENT
 from wdrip.planning.facts.subscriptions import why_subscription_holds
 from wdrip.planning.facts.topology import Master
-from wdrip.planning.workloads.volumes import has_consent, why_held
+from wdrip.planning.workloads.consent import has_consent, why_held
 
 _NO_DATA = NodeData()
 _ON_DATA_DISKS = NodeData(unknown="it has data disks, and failed to join with a new system disk")

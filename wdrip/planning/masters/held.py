@@ -17,7 +17,7 @@ from wdrip.planning.facts import system_events
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.subscriptions import why_subscription_holds
 from wdrip.planning.gates.pause import wait_for_annotation
-from wdrip.planning.workloads.volumes import why_held
+from wdrip.planning.workloads.consent import why_held
 
 UNKNOWN_VOLUMES = "unknown"
 """The value of `names.TAG_HELD` if the volumes could not be read."""

@@ -3,7 +3,7 @@
 from wdrip.models.cluster.digests import pool_digest
 from wdrip.models.observation.cluster import MachineState
 from wdrip.planning.facts.control_plane import ControlPlane
-from wdrip.planning.workloads.volumes import why_held
+from wdrip.planning.workloads.consent import why_held
 
 _ENLARGE_IN_PLACE = "to enlarge a disk in place, see docs/reference/machines/disks.md"
 

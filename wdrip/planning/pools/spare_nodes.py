@@ -13,9 +13,10 @@ from wdrip.planning.pools.disk_zones import Move
 from wdrip.planning.pools.drain import order_evictions
 from wdrip.planning.pools.grow import MAX_LAUNCHES
 from wdrip.planning.pools.machines import classify_machines, find_replacements
+from wdrip.planning.workloads.consent import has_consent
 from wdrip.planning.workloads.removal import assess_removal
 from wdrip.planning.workloads.scheduling import CPU, group_by_node, needs_eviction, selects
-from wdrip.planning.workloads.volumes import VolumeLocations, has_consent
+from wdrip.planning.workloads.volumes import VolumeLocations
 
 
 def find_spare_nodes(

@@ -13,7 +13,7 @@ from wdrip.models.reconcile.memory import RETENTION
 from wdrip.models.reconcile.pool_facts import SpotVolume, SpotVolumes
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.known_machines import was_removed_by_wdrip
-from wdrip.planning.workloads.volumes import has_consent
+from wdrip.planning.workloads.consent import has_consent
 
 READ_EVERY = timedelta(minutes=5)
 """How often the volumes of a pool with spot instances are read while it loses no machine."""

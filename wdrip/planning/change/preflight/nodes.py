@@ -19,6 +19,7 @@ from wdrip.models.observation.workload import (
 )
 from wdrip.planning.facts import subscriptions
 from wdrip.planning.pools.drain import find_blocked_pods
+from wdrip.planning.workloads.consent import consent_command
 from wdrip.planning.workloads.removal import RemovalCost, StrandedPod, assess_removal
 from wdrip.planning.workloads.scheduling import (
     free_resources,
@@ -27,7 +28,6 @@ from wdrip.planning.workloads.scheduling import (
     needs_eviction,
     selects,
 )
-from wdrip.planning.workloads.volumes import consent_command
 
 _SYSTEM_TAINTS = ("node.kubernetes.io/", "node.cloudprovider.kubernetes.io/", "wdrip/")
 

@@ -50,7 +50,7 @@ run_machine_tests() {
   return "$code"
 }
 
-hack/apt-install.sh curl iproute2 openssl procps
+hack/apt-install.sh curl gawk iproute2 mawk openssl procps
 start_in_background hack/lint.sh
 linting=$!
 # In a fresh clone, compile the tests once: otherwise all processes do it at the same time. The run reports errors.

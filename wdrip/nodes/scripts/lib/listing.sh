@@ -99,11 +99,10 @@ next_token() {
     tail -c 8192 "$1" | sed -nE "\$s/.*\],\"kind\":\"[^\"]*\",${token}[^{}]*\}\}\$/\1/p"
 }
 
-# list_all FOLDER: for each line "NAME PATH" on standard input, stores the pages as NAME@NUMBER, or else the status and
+# list_all FOLDER: for each line "NAME PATH" of FOLDER/lists, stores the pages as NAME@NUMBER, or else the status and
 # the answer that ended the list as NAME@failed.
 list_all() {
     local name path status page token
-    cat >"$1/lists"
     awk -v folder="$1" -v page="$PAGE" '{ print folder "/" $1 "@1", $2 "?limit=" page }' "$1/lists" | get_all |
         paste -d' ' "$1/lists" - >"$1/statuses"
     (cd "$1" && grep -l '"continue":"[^"]' -- *@1 2>/dev/null || true) >"$1/longer"

@@ -8,9 +8,9 @@ trap 'rm -rf "$work"' EXIT
 
 # Prints "NAME PATH" for each requested list.
 select_lists() {
-    awk -v namespace="$WDRIP_NAMESPACE" -v added=" $WDRIP_CLUSTER_RESOURCES " -v excluded=" $WDRIP_EXCLUDE " '
-        index(excluded, " " $1 " ") || (namespace != "" && !$4 && !index(added, " " $1 " ")) { next }
-        { print $1, ($2 ~ /\// ? "/apis/" : "/api/") $2 (namespace != "" && $4 ? "/namespaces/" namespace : "") "/" $3 }
+    awk -v scope="$WDRIP_NAMESPACE" -v added=" $WDRIP_CLUSTER_RESOURCES " -v excluded=" $WDRIP_EXCLUDE " '
+        index(excluded, " " $1 " ") || (scope != "" && !$4 && !index(added, " " $1 " ")) { next }
+        { print $1, ($2 ~ /\// ? "/apis/" : "/api/") $2 (scope != "" && $4 ? "/namespaces/" scope : "") "/" $3 }
     ' "$discovery/resources"
 }
 
@@ -47,7 +47,8 @@ mkdir "$work"
 prepare_client
 [[ -e $discovery/resources ]] || discover "$discovery"
 say "listing the objects"
-list_all "$work" < <(select_lists)
+select_lists >"$work/lists"
+list_all "$work"
 print_dump | gzip -1 >"$work/dump"
 cipher -e "$work/dump" "$work/dump.enc"
 size=$(stat -c %s "$work/dump.enc")

@@ -115,7 +115,8 @@ read_objects() {
         awk -F/ 'NF > 3 { count[$3 ~ /\./ || $3 == "services" ? $3 "/" $4 : $3]++ }
             END { for (prefix in count) print "keys", prefix, count[prefix] }' >>"$work/inventory"
     say "listing the objects"
-    list_all "$work/pages" < <(awk '{ print $1, ($2 ~ /\// ? "/apis/" : "/api/") $2 "/" $3 }' "$found/resources")
+    awk '{ print $1, ($2 ~ /\// ? "/apis/" : "/api/") $2 "/" $3 }' "$found/resources" >"$work/pages/lists"
+    list_all "$work/pages"
     {
         awk '{ print "served", $1, $2 }' "$found/discovered"
         awk '{ print "crd", $1, $3 }' "$found/crds"

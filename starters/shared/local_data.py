@@ -1,0 +1,33 @@
+"""Asking for consent to the loss of local data, which `--yes` alone never gives."""
+
+from collections.abc import Sequence
+
+import click
+
+from starters.runtime.terminal import confirm
+from wdrip.errors import InvalidInput
+
+OPTION = "--delete-local-volumes"
+
+local_volumes_option = click.option(
+    OPTION, is_flag=True, help="Consent to the loss of the local data that the command names; --yes does not."
+)
+
+
+def describe_loss(losses: Sequence[str]) -> str:
+    """Return a paragraph that names the local data. losses: one line for each machine."""
+    return "\n".join(
+        ["This local data is lost for good, because no backup has it:", *map("- {}".format, losses)]
+    )
+
+
+def confirm_loss(question: str, losses: Sequence[str]) -> bool:
+    """Ask a yes/no question that first names the local data, if any. A yes is consent to its loss."""
+    return confirm(f"{describe_loss(losses)}\n{question}" if losses else question)
+
+
+def require_consent(losses: Sequence[str], *, yes: bool, delete_local_volumes: bool) -> None:
+    """Raise InvalidInput if local data would be lost, no question is asked, and the option is missing."""
+    if losses and yes and not delete_local_volumes:
+        problem = f"does not cover the loss of local data: {'; '.join(losses)}"
+        raise InvalidInput("--yes", problem, f"copy the data that you need, and add {OPTION}")

@@ -76,7 +76,7 @@ class RecoveryOffers(ActivityGroup):
         record = read_record(self._clients, task.cluster)
         store = BackupStore(self._clients.bucket(record.provider), task.request.source or record.name)
         plan = self._choose_state(task, record, store)
-        if task.request.date is None and task.request.at is None:
+        if task.request.is_for_newest:
             restored = store.last_recovery(plan.backup.cluster_uid).restored
             if restored is not None and plan.backup.date <= restored.replaced_until:
                 store = BackupStore(store.bucket, restored.source)
@@ -89,7 +89,8 @@ class RecoveryOffers(ActivityGroup):
         # Scheduled backups continue until the approval. Retention must not delete the offered backup.
         store.hold(plan.backup.date, "offer")
         plan = self._add_local_volumes(plan, record)
-        return self._add_source_details(plan, record).model_copy(update={"sizes": sizes})
+        plan = self._add_source_details(plan, record)
+        return plan.model_copy(update={"sizes": sizes, "newest": task.request.is_for_newest})
 
     def _repeat_recovery(
         self, task: OfferTask, record: ClusterRecord, store: BackupStore, restored: RestoredState

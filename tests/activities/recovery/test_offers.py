@@ -79,6 +79,12 @@ def test_offer_after_a_quorum_loss_confirms_the_loss_again(recovery: Recovery) -
     assert Stage.LOOK_AGAIN not in make_offer(recovery).steps
 
 
+def test_the_plan_says_whether_the_newest_state_was_asked_for(recovery: Recovery) -> None:
+    recovery.back_up(NEWEST)
+    assert make_offer(recovery).newest
+    assert not make_offer(recovery, date=NEWEST).newest
+
+
 def test_chosen_backup_is_offered(recovery: Recovery) -> None:
     recovery.back_up(NEWEST)
     recovery.back_up(OLDER)

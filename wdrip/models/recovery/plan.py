@@ -171,6 +171,8 @@ class RecoveryPlan(_Model):
     `loss` says so."""
     at: AwareDatetime | None = Field(default=None, exclude_if=lambda at: at is None)
     """The time that the user asked for, if any."""
+    newest: bool = False
+    """True if the newest state was asked for, and not a particular backup or time."""
 
     @property
     def point(self) -> PointInTime | None:
@@ -276,6 +278,11 @@ class RecoverRequest(_Model, ClusterRef):
     allow_shared_resources: bool = Field(False, exclude_if=lambda allowed: not allowed)
     """`consented` applies even if the source is still running; see `RecoveryPlan.check_sharing`."""
     requested_by: Text = ""
+
+    @property
+    def is_for_newest(self) -> bool:
+        """True if the request names neither a backup nor a time."""
+        return self.date is None and self.at is None
 
 
 class WithdrawRequest(_Model, ClusterRef):

@@ -8,7 +8,7 @@ from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.clients.kubernetes.objects.custom_resources import node_pool_state
 from wdrip.errors import PermanentError
 from wdrip.models.observation.cluster import MachineState
-from wdrip.planning.workloads.consent import describe_deleted, has_consent, why_held
+from wdrip.planning.workloads.consent import describe_deleted, describe_hold, may_destroy
 
 
 class MachineHeldError(PermanentError):
@@ -39,13 +39,12 @@ def check_local_volumes(
     if not machine.private_ip:
         return ""
     data = read_node_data(api, machine.node_name, mounts.get(machine.node_name, ()))
-    hold_reason = why_held(machine.instance_id, machine.node_name, data)
-    if hold_reason and not user_requested:
+    if not user_requested and not may_destroy(machine, data, None):
         node = api.node(machine.node_name)
         if node is None and data.unknown:
             # The machine has never joined, or a user has deleted its Node.
             return ""
         pool = api.node_pool(machine.node_pool) if machine.node_pool else None
-        if not has_consent(node, node_pool_state(pool).spec if pool else None):
-            raise MachineHeldError(hold_reason)
+        if not may_destroy(machine, data, node, node_pool_state(pool).spec if pool else None):
+            raise MachineHeldError(describe_hold("NAME", machine, data, node))
     return describe_deleted(data)

@@ -235,6 +235,7 @@ def _classify(instances: Sequence[Instance], record: ClusterRecord) -> LookupRes
                 node_name=instance.private_ip and names.node_name(instance.private_ip, instance.instance_id),
                 hold=instance.tags.get(names.TAG_HELD, ""),
                 subscribed_until=_subscribed_until(instance),
+                delete_local_volumes=_has_consent_tag(instance),
             )
             for instance in instances
             if instance.tags.get(names.TAG_ROLE) == names.ROLE_RETIRED and not _is_foreign(instance, record)
@@ -280,9 +281,14 @@ def _to_state(instance: Instance, record: ClusterRecord) -> MachineState:
         spot=instance.spot,
         spot_strategy=instance.spot_strategy,
         subscribed_until=_subscribed_until(instance),
+        delete_local_volumes=_has_consent_tag(instance),
         spec=tags.get(names.TAG_SPEC, ""),
         discovery=Discovery.LISTED if has_all_tags else Discovery.BY_ID,
     )
+
+
+def _has_consent_tag(instance: Instance) -> bool:
+    return instance.tags.get(names.TAG_DELETE_LOCAL_VOLUMES, "").lower() == "true"
 
 
 def _subscribed_until(instance: Instance) -> datetime | None:

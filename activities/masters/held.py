@@ -12,7 +12,7 @@ from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import MachineState, RetiredMachine
 from wdrip.planning.facts.subscriptions import why_subscription_holds
 from wdrip.planning.masters.held import NODE_LOST, make_hold_tag, why_still_held
-from wdrip.planning.workloads.consent import describe_deleted, why_held
+from wdrip.planning.workloads.consent import describe_deleted
 
 
 def hold_master(ecs: EcsClient, api: ClusterApi, machine: MachineState, held_for: str = "") -> str:
@@ -25,9 +25,7 @@ def hold_master(ecs: EcsClient, api: ClusterApi, machine: MachineState, held_for
     data = read_node_data(api, machine.node_name)
     roles = {names.TAG_ROLE: names.ROLE_RETIRED, names.TAG_FORMER_ROLE: names.ROLE_MASTER}
     ecs.tag_instances([machine.instance_id], {**roles, names.TAG_HELD: held_for or make_hold_tag(data)})
-    node = "" if held_for == NODE_LOST else machine.node_name
-    why = why_subscription_holds(machine) or why_held(machine.instance_id, node, data)
-    return why or "the machine is held, not deleted"
+    return why_subscription_holds(machine) or "the machine is held for its local data, not deleted"
 
 
 def hold_if_needed(

@@ -9,10 +9,11 @@ from tests.wdrip.planning.pools.observations import attempt
 from wdrip.models.base.text import truncate
 from wdrip.models.change.change import Change
 from wdrip.models.cluster.changes import begin_change
+from wdrip.models.observation.cluster import NodeState, RetiredMachine
 from wdrip.models.observation.workload import LocalVolume, NodeData
 from wdrip.models.reconcile.decision import Act, StepKind, Target, Wait
 from wdrip.models.reconcile.memory import Outcome
-from wdrip.planning.workloads.consent import describe_deleted, why_held
+from wdrip.planning.workloads.consent import describe_deleted, describe_hold
 from workflows.cluster.changes import enforce_deadline
 from workflows.cluster.step_runner import _describe_step_failure, _make_note
 
@@ -35,7 +36,10 @@ def test_long_wait_for_a_held_machine_keeps_the_claim_the_pod_and_the_command(mo
         state=SimpleNamespace(reconcile=SimpleNamespace(stalled_seconds=timedelta(hours=12).total_seconds())),
         run=SimpleNamespace(last_pass=None),
     )
-    held = why_held(INSTANCE, f"192.168.100.123.{INSTANCE}", NodeData(volumes=VOLUMES))
+    machine = RetiredMachine(
+        instance_id=INSTANCE, node_name=f"192.168.100.123.{INSTANCE}", price="12.345 CNY an hour"
+    )
+    held = describe_hold("a", machine, NodeData(volumes=VOLUMES), NodeState(name=machine.node_name))
     assert held in truncate(enforce_deadline(stalled, Wait(message=held)).message)
     assert "the change stops at" in enforce_deadline(stalled, Wait(message="a short wait")).message
 

@@ -124,7 +124,7 @@ def test_node_that_wdrip_deleted_while_ecs_hid_the_machine_is_no_order(master):
     master.cloud.machines.machines["i-m1"] = hidden
     master.reconcile()
     master.memory = Memory()
-    assert "ECS console" in master.reconcile().message
+    assert "wdrip release c1 i-m1" in master.reconcile().message
 
 
 def test_ordered_deletion_names_the_volumes(master):

@@ -98,6 +98,10 @@ class MachineState(WorkflowState):
     """`NoSpot`, `SpotAsPriceGo` or `SpotWithPriceLimit`; empty if unknown."""
     subscribed_until: AwareDatetime | None = Field(None, exclude_if=lambda until: until is None)
     """When its subscription expires; None if it has none, or that has expired."""
+    delete_local_volumes: bool = False
+    """True if a user has consented with `names.TAG_DELETE_LOCAL_VOLUMES`."""
+    price: str = ""
+    """For example `0.78 CNY an hour`. Empty unless the machine may be held, and the cloud has quoted it."""
 
     @property
     def is_reclaimed(self) -> bool:
@@ -194,6 +198,9 @@ class RetiredMachine(WorkflowState):
     node: NodeState | None = None
     data: NodeData = NodeData(unknown="its volumes have not been read")
     subscribed_until: AwareDatetime | None = Field(None, exclude_if=lambda until: until is None)
+    delete_local_volumes: bool = False
+    price: str = ""
+    """For these three, see `MachineState`."""
 
     @property
     def has_node(self) -> bool:

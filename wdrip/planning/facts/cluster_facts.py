@@ -30,7 +30,7 @@ from wdrip.planning.facts.outdated_masters import OutdatedMasters
 from wdrip.planning.facts.retries import MAX_TRIES, RECENT
 from wdrip.planning.facts.subscriptions import why_subscription_holds
 from wdrip.planning.facts.topology import Master
-from wdrip.planning.workloads.consent import has_consent, why_held
+from wdrip.planning.workloads.consent import describe_hold, may_destroy
 
 _NO_DATA = NodeData()
 _ON_DATA_DISKS = NodeData(unknown="it has data disks, and failed to join with a new system disk")
@@ -205,19 +205,15 @@ class ClusterFacts:
 
         planned: the machine would be replaced because it is outdated.
         """
-        node = "" if machine.instance_id in self.memory.lost_nodes else machine.node_name
-        reason = why_held(machine.instance_id, node, self.node_data(machine))
-        if not reason and self._failed_rejoin_with_data(machine):
-            reason = why_held(machine.instance_id, node, _ON_DATA_DISKS)
-        if not reason:
+        data, node = self.node_data(machine), self.nodes.get(machine.node_name)
+        if not (data.volumes or data.unknown) and self._failed_rejoin_with_data(machine):
+            data = _ON_DATA_DISKS
+        pools = (pool.spec for pool in self.observation.node_pools or () if pool.name == machine.node_pool)
+        if may_destroy(machine, data, node, next(pools, None)):
             return ""
-        # A user accepts the loss by deleting the Node, with `--ignore-preflight nodes` for a planned
-        # replacement, or by consenting on the Node or its NodePool.
         if self.was_node_deleted(machine) or (planned and self.change_ignores_nodes):
             return ""
-        specs = {pool.name: pool.spec for pool in self.observation.node_pools or ()}
-        may_delete = has_consent(self.nodes.get(machine.node_name), specs.get(machine.node_pool))
-        return "" if may_delete else reason
+        return describe_hold(self.config.clusterid, machine, data, node)
 
     def _failed_rejoin_with_data(self, machine: MachineState) -> bool:
         """True if the machine failed to join again, and has a data disk that is not for containers."""

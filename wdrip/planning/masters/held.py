@@ -17,7 +17,7 @@ from wdrip.planning.facts import system_events
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.subscriptions import why_subscription_holds
 from wdrip.planning.gates.pause import wait_for_annotation
-from wdrip.planning.workloads.consent import why_held
+from wdrip.planning.workloads.consent import describe_hold, may_destroy
 
 UNKNOWN_VOLUMES = "unknown"
 """The value of `names.TAG_HELD` if the volumes could not be read."""
@@ -25,6 +25,8 @@ SUBSCRIPTION = "subscription"
 """The tag's value for a machine that is held only for its subscription."""
 NODE_LOST = "node-lost"
 """The tag's value if the Node is gone although no user deleted it. Only a user can delete such a machine."""
+
+_WITHOUT_NODE = NodeData(unknown="the cluster has lost its Node")
 
 _MAX_TAGGED_VOLUMES = 14
 """How many digests fit into the 128 characters of a tag's value."""
@@ -51,18 +53,14 @@ def plan_held(plane: ControlPlane) -> Iterator[Act | Wait]:
             yield _plan_release(plane, machine)
 
 
-def why_still_held(machine: RetiredMachine) -> str:
+def why_still_held(machine: RetiredMachine, cluster: str = "NAME") -> str:
     """Return why the machine is held; empty once a user has consented, or deleted its Node or volumes."""
     if machine.subscribed_until:
         return why_subscription_holds(machine)
-    if machine.node is not None and machine.node.delete_local_volumes:
+    data = _WITHOUT_NODE if machine.hold == NODE_LOST else machine.data if machine.has_node else NodeData()
+    if may_destroy(machine, data, machine.node):
         return ""
-    if machine.hold == NODE_LOST:
-        return (
-            f"{machine.instance_id} is held and still billed: it may have local data, and the cluster has "
-            "lost its Node; copy the data, and delete the machine in the ECS console"
-        )
-    return why_held(machine.instance_id, machine.node_name, machine.data) if machine.has_node else ""
+    return describe_hold(cluster, machine, data, machine.node)
 
 
 def make_hold_tag(data: NodeData) -> str:
@@ -85,7 +83,7 @@ def with_tagged_volumes(data: NodeData, hold: str, volumes: Iterable[VolumeState
 def _plan_release(plane: ControlPlane, machine: RetiredMachine) -> Act | Wait:
     """Return the step that deletes a former master's machine, or a wait while it is held or paused."""
     instance_id, node = machine.instance_id, machine.node
-    if why := why_still_held(machine):
+    if why := why_still_held(machine, plane.config.clusterid):
         return _notice(instance_id, why)
     if node is not None and node.paused:
         return wait_for_annotation(f"the deletion of the former master {instance_id} is held")

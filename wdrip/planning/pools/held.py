@@ -3,16 +3,17 @@
 from wdrip.models.cluster.digests import pool_digest
 from wdrip.models.observation.cluster import MachineState
 from wdrip.planning.facts.control_plane import ControlPlane
-from wdrip.planning.workloads.consent import why_held
+from wdrip.planning.workloads.consent import describe_hold
 
 _ENLARGE_IN_PLACE = "to enlarge a disk in place, see docs/reference/machines/disks.md"
 
 
-def describe_hold(plane: ControlPlane, machine: MachineState) -> str:
+def explain_hold(plane: ControlPlane, machine: MachineState) -> str:
     """Return why the machine is held, and what a user can do about it."""
     data = plane.node_data(machine)
     if data.volumes and not machine.subscribed_until and _may_want_larger_disk(plane, machine):
-        return why_held(machine.instance_id, machine.node_name, data, _ENLARGE_IN_PLACE)
+        node = plane.nodes.get(machine.node_name)
+        return describe_hold(plane.config.clusterid, machine, data, node, _ENLARGE_IN_PLACE)
     return plane.why_held(machine)
 
 

@@ -30,7 +30,7 @@ from wdrip.planning.pools.backoff import counts_as_removal, is_undeletable, remo
 from wdrip.planning.pools.batch import wait_for_workloads
 from wdrip.planning.pools.context import PoolContext
 from wdrip.planning.pools.grow import MAX_LAUNCHES
-from wdrip.planning.pools.held import describe_hold
+from wdrip.planning.pools.held import explain_hold
 from wdrip.planning.pools.machines import (
     classify_machines,
     find_failed_setup,
@@ -374,7 +374,7 @@ def list_held(plane: ControlPlane, pool: NodePoolState) -> list[Wait]:
 
 def report_held(plane: ControlPlane, machine: MachineState) -> Wait:
     """Return the notice that says why the machine is held, and how to release it."""
-    message = describe_hold(plane, machine)
+    message = explain_hold(plane, machine)
     return Wait(message=message, reason_code=Reason.MACHINE_HELD, subject=machine.instance_id)
 
 

@@ -116,7 +116,7 @@ class _Search:
         if name in self._protected:
             return f"{name} has the annotation scale-down-disabled"
         # No machine is launched at the cost of a local volume, even with a user's consent.
-        may_lose_data = self._has_surplus and has_consent(plane.nodes.get(name), self._pool.spec)
+        may_lose_data = self._has_surplus and has_consent(plane.nodes.get(name), self._pool.spec, machine)
         volumes = self._locations.find_data(name, pods, plane.memory.mounted_claims.get(name, ())).volumes
         if volumes and not may_lose_data:
             return f"{name} has the local volume of claim {volumes[0].claim}"

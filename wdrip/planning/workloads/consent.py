@@ -3,16 +3,25 @@
 from wdrip import names
 from wdrip.models.api.node_pool import NodePoolSpec
 from wdrip.models.base.text import MAX_TEXT_LENGTH, abbreviate_list, truncate_bytes
-from wdrip.models.observation.cluster import NodeState
-from wdrip.models.observation.workload import (
-    DELETED_VOLUMES,
-    NodeData,
-)
+from wdrip.models.observation.cluster import MachineState, NodeState, RetiredMachine
+from wdrip.models.observation.workload import DELETED_VOLUMES, NodeData
+
+Machine = MachineState | RetiredMachine
 
 
-def has_consent(node: NodeState | None, pool: NodePoolSpec | None) -> bool:
-    """True if a user has allowed wdrip to destroy the Node's local volumes."""
-    return bool((node and node.delete_local_volumes) or (pool and pool.drain.delete_local_volumes))
+def may_destroy(
+    machine: Machine, data: NodeData, node: NodeState | None, pool: NodePoolSpec | None = None
+) -> bool:
+    """True if the machine or its disk may be destroyed: it has no local data, or a user has consented.
+
+    It makes no difference who asked for the removal, or why. Data that cannot be read counts as data.
+    """
+    return not (data.volumes or data.unknown) or has_consent(node, pool, machine)
+
+
+def has_consent(node: NodeState | None, pool: NodePoolSpec | None, machine: Machine | None = None) -> bool:
+    """True if the Node's annotation, the pool's spec or the machine's tag allows the loss of local data."""
+    return any(source and source.delete_local_volumes for source in (node, pool and pool.drain, machine))
 
 
 def consent_command(node: str) -> str:
@@ -20,27 +29,26 @@ def consent_command(node: str) -> str:
     return f"kubectl annotate node {node} {names.ANNOTATION_DELETE_LOCAL_VOLUMES}=true"
 
 
-def why_held(instance_id: str, node: str, data: NodeData, alternative: str = "") -> str:
-    """Return why the machine must not be destroyed without consent; empty if it has no data.
+def describe_hold(
+    cluster: str, machine: Machine, data: NodeData, node: NodeState | None, alternative: str = ""
+) -> str:
+    """Say what a machine that `may_destroy` protects has and costs, and how a user releases it.
 
-    node: empty if the cluster has lost the machine's Node, so that there is none to annotate.
     alternative: advice that keeps the data.
     """
     if data.volumes:
         cause = f"it has local data ({abbreviate_list([volume.describe() for volume in data.volumes], 1)})"
-    elif data.unknown:
-        cause = f"it may have local data ({data.unknown})"
     else:
-        return ""
-    start = f"{instance_id} is held and still billed: "
-    if not node:
-        return f"{start}{cause}, and no Node; copy the data, and delete the machine in the ECS console"
-    remedies = f"; to delete it, run `{consent_command(node)}`"
-    if alternative:
-        remedies = f"; {alternative}{remedies}"
-        # A longer message would be cut in the middle, where the alternative is.
-        cause = truncate_bytes(cause, MAX_TEXT_LENGTH - len(start + remedies))
-    return start + cause + remedies
+        cause = f"it may have local data ({data.unknown})"
+    price = f" ({machine.price})" if machine.price else ""
+    start = f"{machine.instance_id} is held and still billed{price}: "
+    has_node = node is not None and node.deleted is None
+    command = (
+        consent_command(machine.node_name) if has_node else f"wdrip release {cluster} {machine.instance_id}"
+    )
+    remedies = "".join(f"; {remedy}" for remedy in (alternative, f"to delete it, run `{command}`") if remedy)
+    # A longer message would be cut in the middle, where the price or the alternative is.
+    return start + truncate_bytes(cause, MAX_TEXT_LENGTH - len(start + remedies)) + remedies
 
 
 def describe_deleted(data: NodeData) -> str:

@@ -42,6 +42,7 @@ VALUES = {
     "role_arn": "acs:ram::1:role/wdrip",
     "region": "cn-hangzhou",
     "phase": "Running",
+    "Rotation.phase": "Waiting",
     "role": "master",
     "instance_id": "i-1",
     "private_ip": "10.0.0.1",

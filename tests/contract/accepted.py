@@ -1,7 +1,6 @@
 """Unusual files that users may have written, and the values that the wdrip on `sys.path` reads from them.
 
-`record.py` runs this file with a release's code, and stores the files that the release accepts. It therefore
-imports nothing from `tests`, and only import paths that every release has.
+`record.py` runs this file with a release's code, and stores the files that the release accepts.
 """
 
 import json
@@ -10,12 +9,11 @@ import tempfile
 from contextlib import suppress
 from pathlib import Path
 
-from wdrip.models.cluster_config import ClusterConfig
-from wdrip.models.manifests import read_manifests
-from wdrip.models.provider_config import WdripConfig
-from wdrip.models.reading import read_yaml
-
 from wdrip.errors import InvalidInput
+from wdrip.models.base.parsing import read_yaml
+from wdrip.models.config.cluster import ClusterConfig
+from wdrip.models.config.manifests import read_manifests
+from wdrip.models.config.provider import WdripConfig
 
 ACCESS = """\
 apiVersion: alibabacloud.com/v1

@@ -1,8 +1,7 @@
-"""The internal names that the contract tests need from today's code. No other file here imports one."""
+"""The internal names that the contract tests need from today's code."""
 
 from localcloud.__main__ import _parse
 from starters.client.migrate import read_legacy_state
-from starters.client.status_models import ClusterStatus
 from starters.local.access import write_access
 from starters.local.processes import BackgroundProcess, load_or_assign_ports
 from starters.view.resources import _status_cell
@@ -30,7 +29,6 @@ from wdrip.models.reconcile.stored_memory import StoredMemory
 from wdrip.models.sandbox.drill import FullDrills
 from wdrip.models.sandbox.machine import SandboxMachine
 from wdrip.names import Queue
-from wdrip.planning.worker_versions.features import SUPPORTED
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.encryption import decrypt_object, encrypt_object, generate_key_file
 from wdrip.security.key_file import read_keys
@@ -64,9 +62,7 @@ MODELS = {
     "cluster-config": ClusterConfig,
 }
 """The model of each kind of `releases.DOCUMENTS`."""
-STATUS_MODEL = ClusterStatus
 CRDS = [master_set_crd(), node_pool_crd()]
-FEATURE_NAMES = SUPPORTED
 EXIT_FUNCTION = "wdrip.process_exit.exit_process"
 
 create_key_file = generate_key_file

@@ -90,7 +90,6 @@ def describe_names():
     lines |= {f"task queue {queue}" for queue in current.task_queues()}
     lines |= {f"error type {value}" for value in constants("wdrip.failures", str).values()}
     lines |= {f"exit code {value}" for value in constants("starters.runtime.run", int).values()}
-    lines |= {f"feature {name}" for name in current.FEATURE_NAMES}
     types, reasons, by_kind = current.conditions()
     lines |= {f"condition type {name}" for name in types} | {f"reason {name}" for name in reasons}
     return lines | {

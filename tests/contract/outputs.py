@@ -1,15 +1,18 @@
 """Describe what the commands print with `-o`, and their exit codes, as lines of the surface.
 
-The commands run against a real Temporal server and the local cloud's OSS. The bucket holds the documents that
-a release has recorded, and stand-ins for the workflows return its recorded answers: every field is set there,
-so every key is printed.
+The commands run against a real Temporal server and the local cloud's OSS. The bucket holds the documents of
+`write_stored.py`, and stand-ins for the workflows return its answers: every field is set there, so every key
+is printed.
 """
 
 import asyncio
 import copy
+import io
 import json
+import os
 import re
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, redirect_stdout
+from unittest.mock import patch
 
 import yaml
 from temporalio import workflow
@@ -17,8 +20,10 @@ from temporalio.api.workflowservice.v1 import SetWorkerDeploymentCurrentVersionR
 from temporalio.service import RPCError
 from temporalio.worker import UnsandboxedWorkflowRunner, Worker
 
+from starters.cli import main
 from tests.contract import current, objects
 from tests.contract.releases import BACKUP_DATE, CLUSTER, DOCUMENTS, KEY_FILE, UID
+from tests.contract.write_stored import write_all
 from tests.source_server import serving_sources
 
 BUILD = "stand-in"
@@ -135,6 +140,8 @@ def fill_bucket(bucket, release):
     creating = {**record, "name": CREATING, "uid": CREATING, "phase": "Creating"}
     memory = json.loads((release / DOCUMENTS["memory"]).read_text())
     backups = json.loads((release / DOCUMENTS["backup-index"]).read_text())
+    # The list leaves out a snapshot that is retained only for its deltas.
+    backups["entries"][0]["base_only"] = False
     backups["entries"].append({"date": "20240101-0000"})
     memory["memory"]["first_seen"]["api-away/"] = memory["at"]
     bucket.put(f"wdrip/clusters/{CREATING}.json", json.dumps(creating).encode())
@@ -240,7 +247,21 @@ def describe_command(run, command):
                 yield f"output of {command} {form} column {position} {column}"
 
 
-def describe_outputs(run):
-    """Return the lines of all commands. A command that prints nothing, e.g. an unknown one, has none."""
-    lines = {line for command in PRINTING for line in describe_command(run, command)}
-    return lines | {f"exit code of {command}: {run(command.split())[0]}" for command in ENDING}
+def run_command(arguments):
+    with redirect_stdout(io.StringIO()) as printed:
+        return main(arguments), printed.getvalue()
+
+
+def describe_commands():
+    lines = {line for command in PRINTING for line in describe_command(run_command, command)}
+    return lines | {f"exit code of {command}: {run_command(command.split())[0]}" for command in ENDING}
+
+
+async def describe_outputs(folder):
+    """Return the lines of all commands. A command that prints nothing has none."""
+    write_all(folder / "documents")
+    own = ("WDRIP_", "TEMPORAL_", "ALIBABA_")
+    others = {name: value for name, value in os.environ.items() if not name.startswith(own)}
+    async with serving(folder / "documents", folder) as environment:
+        with patch.dict(os.environ, others | environment, clear=True):
+            return await asyncio.to_thread(describe_commands)

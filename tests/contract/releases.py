@@ -8,7 +8,6 @@ RELEASED = Path(__file__).with_name("released")
 
 CLUSTER, UID, BACKUP_DATE = "prod", "uid-1", "20240102-0304"
 KEY_FILE = "test-key.txt"
-HISTORIES = "histories.json.xz"
 SECRETS = f"wdrip/secrets/{CLUSTER}.sealed"
 DOCUMENTS = {
     "record": f"bucket/wdrip/clusters/{CLUSTER}.json",
@@ -41,27 +40,6 @@ DOCUMENTS = {
 def releases_with(file):
     """Return the folders of the releases that have recorded this file."""
     return sorted(folder for folder in RELEASED.iterdir() if (folder / file).exists())
-
-
-def read_lines(file):
-    return {line for line in file.read_text().splitlines() if line and not line.startswith("#")}
-
-
-def recorded_surface():
-    """Return the lines of all recorded releases that must still hold."""
-    lines = {line for file in RELEASED.glob("*/surface.txt") for line in read_lines(file)}
-    return lines - read_lines(RELEASED / "relaxed.txt")
-
-
-def list_columns(crds):
-    """Return the names of the columns of `kubectl get -o wide` in their order, by CRD and version."""
-    return {
-        f"{crd['metadata']['name']}/{version['name']}": [
-            column["name"] for column in version["additionalPrinterColumns"]
-        ]
-        for crd in crds
-        for version in crd["spec"]["versions"]
-    }
 
 
 def unpack(commit, folder):

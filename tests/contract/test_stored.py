@@ -139,7 +139,7 @@ def test_this_code_can_be_recorded_and_writes_every_field_of_the_last_release(tm
     write_all(tmp_path)
 
     assert current.MODELS.keys() == DOCUMENTS.keys()
-    for file in set(release.rglob("*.json")) - {release / "columns.json"}:
+    for file in release.rglob("*.json"):
         written = tmp_path / file.relative_to(release)
         missing = leaves(json.loads(file.read_text())).keys() - leaves(json.loads(written.read_text())).keys()
         assert not missing, written.name

@@ -1,4 +1,4 @@
-"""Runs of the workflows for a backup's objects, for `python -m tests.workflows.histories` to record."""
+"""Runs of the workflows for a backup's objects, whose histories a test replays."""
 
 from pathlib import Path
 from tempfile import TemporaryDirectory

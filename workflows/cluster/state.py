@@ -190,6 +190,10 @@ class MachinesToRetire(BaseModel):
     """The time of the next try, after a failed one."""
     automatic: bool = Field(default=False, exclude_if=lambda automatic: not automatic)
     """See `RecoverTask.automatic`."""
+    in_place: bool = True
+    """False if the cluster now has another cluster's objects, which say nothing about these machines."""
+    consented: dict[str, tuple[str, ...]] = Field(default_factory=dict)
+    """The names of the local volumes whose loss a user has accepted, by instance id."""
 
     def is_due(self, now: datetime) -> bool:
         return self.after is None or now >= self.after

@@ -43,6 +43,17 @@ class Quality(StrEnum):
     """A drill restored the backup."""
 
 
+class BackupPurpose(StoredEnum):
+    """Why a backup was taken, which decides how long it is retained."""
+
+    ROUTINE = "routine"
+    """wdrip took it on its own, for example on schedule. Only the policy retains it."""
+    REQUESTED = "requested"
+    """A user asked for it."""
+    OPERATION = "operation"
+    """It was taken for a risky operation, such as an upgrade, a rotation or a recovery."""
+
+
 class Verification(_Model):
     """The result of one check of a backup."""
 
@@ -146,6 +157,7 @@ class BackupEntry(SnapshotFacts):
     key_id: str = ""
     """Fingerprint of the key that encrypts the cluster's secrets; empty if unknown."""
     uploaded_at: AwareDatetime
+    purpose: BackupPurpose = BackupPurpose.ROUTINE
     verdicts: tuple[Verification, ...] = ()
     """The latest verification of each kind, oldest first. A drill also replaces the structure check."""
     second_copy: SecondCopy | None = Field(None, exclude_if=lambda copy: copy is None)

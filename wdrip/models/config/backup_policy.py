@@ -1,7 +1,7 @@
 """When a cluster is backed up, and which backups are retained."""
 
 from datetime import timedelta
-from typing import Annotated, Self
+from typing import Annotated, Any, Self
 
 from pydantic import (
     AfterValidator,
@@ -33,6 +33,20 @@ class BackupTiers(StoredDocument):
     weekly: Annotated[StrictInt, Field(ge=0)] = Field(
         0, description="Retain the last backup of each ISO week, for this many weeks."
     )
+
+
+def with_default_tiers(record: dict[str, Any]) -> dict[str, Any]:
+    """Return a stored cluster record of wdrip 0.6.0 or earlier without the tiers that are 0.
+
+    Those versions stored 0 for every tier that the user had not set, so these tiers get today's defaults.
+    """
+    config = record.get("config")
+    policy = config.get("backup") if isinstance(config, dict) else None
+    if not (isinstance(config, dict) and isinstance(policy, dict) and isinstance(policy.get("tiers"), dict)):
+        return record
+    known = BackupTiers.model_fields
+    tiers = {name: count for name, count in policy["tiers"].items() if count != 0 or name not in known}
+    return {**record, "config": {**config, "backup": {**policy, "tiers": tiers}}}
 
 
 class CopyTarget(StoredDocument):

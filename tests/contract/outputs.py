@@ -140,8 +140,9 @@ def fill_bucket(bucket, release):
     creating = {**record, "name": CREATING, "uid": CREATING, "phase": "Creating"}
     memory = json.loads((release / DOCUMENTS["memory"]).read_text())
     backups = json.loads((release / DOCUMENTS["backup-index"]).read_text())
-    # The list leaves out a snapshot that is retained only for its deltas.
-    backups["entries"][0]["base_only"] = False
+    # The list leaves out the sample, which is retained only for its deltas.
+    listed = json.dumps(backups["entries"][0] | {"base_only": False}).replace(BACKUP_DATE, "20240101-0100")
+    bucket.put(f"wdrip/backup/{CLUSTER}/20240101-0100/backup.json", listed.encode())
     backups["entries"].append({"date": "20240101-0000"})
     memory["memory"]["first_seen"]["api-away/"] = memory["at"]
     bucket.put(f"wdrip/clusters/{CREATING}.json", json.dumps(creating).encode())

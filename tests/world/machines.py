@@ -10,6 +10,7 @@ from wdrip import names
 from wdrip.models.change.rotation import Trust
 from wdrip.models.cluster.record import MachineRecord
 from wdrip.models.observation.cluster import MachineState, NodeState
+from wdrip.models.observation.workload import NodeData
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.remediation import REMEDIATIONS
@@ -83,6 +84,10 @@ class Host:
     """Its certificates do not match its keys. Only another update or a new disk repairs that."""
     rejected: bool = False
     """Its credentials do not work with the masters'; see `Machines.check_trust`."""
+    local_data: NodeData = field(default_factory=NodeData)
+    """What the commands are told about its local data."""
+    released: bool = False
+    """True if it has the tag that is consent to the loss of that data."""
 
     @cached_property
     def node_name(self) -> str:
@@ -132,6 +137,7 @@ class Host:
             lock=names.LOCK_RECLAIMED if self.has_notice else "",
             subscribed_until=self.subscribed_until,
             spec=self.spec if self.has_spec_tag else "",
+            delete_local_volumes=self.released,
         )
 
 

@@ -54,9 +54,14 @@ class DeleteRequest(ClusterRef):
     """Input of the `delete` update."""
 
     force: bool = False
-    """Delete the cluster even if its API server is unreachable or it is still being created."""
+    """Delete the cluster even if it is still being created."""
     delete_backups: bool = False
     """By default the backups are retained, because nothing else can bring the cluster back."""
+    delete_local_volumes: bool = False
+    """Consent to the loss of local data. Without it, a cluster that has or may have any is not deleted."""
+    premises: Text = ""
+    """Limits that consent to the data with this digest, from `read_local_data`. If it is empty, the consent
+    covers any data."""
     requested_by: Text = ""
 
 

@@ -1,0 +1,70 @@
+"""Reads the local data that a command shows, and tags the machines whose data a user gives up."""
+
+from collections.abc import Sequence
+from contextlib import suppress
+
+from temporalio import activity
+
+from activities.api.session import cluster_api
+from activities.machine import lookup
+from activities.machine.local_data import read_node_data
+from activities.store.records import read_record
+from activities.support.clients import ActivityGroup, Clients
+from wdrip import names
+from wdrip.clients.kubernetes.objects.custom_resources import node_pool_state
+from wdrip.errors import WdripError
+from wdrip.models.api.node_pool import NodePoolSpec
+from wdrip.models.cluster.local_data import LocalData, MachinesTask
+from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.observation.cluster import MachineState, NodeState
+from wdrip.planning.workloads.losses import list_losses, select_machines
+
+
+class LocalDataConsent(ActivityGroup):
+    """Both activities raise InvalidInput if a named machine is not the cluster's. Neither needs its API."""
+
+    @activity.defn(no_thread_cancel_exception=True)
+    def read_local_data(self, task: MachinesTask) -> LocalData:
+        """Return what is lost with the named machines, or with all of them."""
+        machines = self._list_machines(task.record)
+        named = select_machines(task.record.name, machines, task.machines)
+        return read_losses(self._clients, task.record, named or machines)
+
+    @activity.defn(no_thread_cancel_exception=True)
+    def release_machines(self, task: MachinesTask) -> None:
+        """Set the tag that allows wdrip to destroy the machines with their local data."""
+        # This raises if another workflow has taken the cluster over.
+        record = read_record(self._clients, task.record.key.any_copy)
+        named = select_machines(record.name, self._list_machines(record), task.machines)
+        self._clients.ecs(record.provider).tag_instances(
+            [machine.instance_id for machine in named], {names.TAG_DELETE_LOCAL_VOLUMES: "true"}
+        )
+
+    def _list_machines(self, record: ClusterRecord) -> list[MachineState]:
+        """List the machines that a delete would destroy, except those that have never run a user's pod."""
+        # Only the index entry lists the worker nodes, which finds those that have lost their tags.
+        with suppress(WdripError):
+            record = record.with_workers_of(read_record(self._clients, record.key.any_copy))
+        instances = lookup.list_instances(self._clients.ecs(record.provider), record)
+        used = (instance for instance in instances if instance.tags.get(names.TAG_ROLE) != names.ROLE_COMING)
+        return [lookup.to_machine_state(instance, record) for instance in used]
+
+
+def read_losses(
+    clients: Clients, record: ClusterRecord, machines: Sequence[MachineState], *, only_known: bool = False
+) -> LocalData:
+    """Return the local data that is lost with these machines.
+
+    only_known: leave out the machines on which data merely cannot be ruled out.
+    """
+    with cluster_api(clients, record) as api:
+        data = {machine.node_name: read_node_data(api, machine.node_name) for machine in machines}
+    if only_known:
+        machines = [machine for machine in machines if data[machine.node_name].volumes]
+    nodes, pools = dict[str, NodeState](), dict[str, NodePoolSpec]()
+    if any(found.volumes and not found.unknown for found in data.values()):
+        # Consent that cannot be read does not count, so the user is asked again.
+        with suppress(WdripError), cluster_api(clients, record) as api:
+            nodes = {node.name: node for node in api.nodes()}
+            pools = {pool.name: pool.spec for pool in map(node_pool_state, api.node_pools())}
+    return list_losses(machines, data, nodes, pools)

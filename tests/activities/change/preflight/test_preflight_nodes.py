@@ -168,23 +168,11 @@ def test_selector_that_matches_no_node_even_today_does_not_refuse_the_change(clu
     assert_finds(cluster.upgrade(), ("nodes", "Warning", "default/web", "removed=yes"))
 
 
-def test_writable_host_path_and_a_pod_that_is_not_safe_to_evict_are_warnings(cluster):
-    node, volumes = cluster.workers[0], [{"name": "d", "hostPath": {"path": "/srv"}}]
-    for name, owner, read_only in (
-        ("db", "StatefulSet", False),
-        ("logs", "DaemonSet", False),
-        ("reader", "Job", True),
-    ):
-        containers = [{"volumeMounts": [{"name": "d", "readOnly": read_only}]}]
-        pod = cluster.add_pod(name, node, volumes=volumes, containers=containers)
-        pod["metadata"]["ownerReferences"][0]["kind"] = owner
+def test_pod_that_is_not_safe_to_evict_is_a_warning(cluster):
+    node = cluster.workers[0]
     annotations = {"cluster-autoscaler.kubernetes.io/safe-to-evict": "false"}
     cluster.add_pod("batch", node)["metadata"]["annotations"] = annotations
-    assert_finds(
-        cluster.upgrade(),
-        ("nodes", "Warning", "pod default/db (/srv) can write"),
-        ("nodes", "Warning", "pod default/batch is evicted", "safe-to-evict"),
-    )
+    assert_finds(cluster.upgrade(), ("nodes", "Warning", "pod default/batch is evicted", "safe-to-evict"))
 
 
 @pytest.mark.parametrize("retired", [False, True])

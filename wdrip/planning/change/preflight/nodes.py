@@ -294,13 +294,10 @@ def _loses_its_only_node(stranded: StrandedPod, node: NodeCapacity, staying: Seq
 
 
 def check_evicted_pods(cost: RemovalCost) -> Iterator[Finding]:
-    """Warn about evicted pods that have no controller, write to a hostPath, or are not safe to evict."""
+    """Warn about evicted pods that have no controller, or are not safe to evict."""
     if bare := [pod.full_name for pod in cost.evicted if not pod.owner]:
         text = f"pod {abbreviate_list(bare)} has no controller, so nothing recreates it after a drain"
         yield Finding(text, "run it from a Deployment or a Job", Status.WARNING)
-    if writers := [f"{pod.full_name} ({pod.host_path})" for pod in cost.host_paths]:
-        text = f"pod {abbreviate_list(writers)} can write to a hostPath, which is deleted with the machine"
-        yield Finding(text, "move the data that you need to keep to a PersistentVolume", Status.WARNING)
     if unsafe := [pod.full_name for pod in cost.unsafe_to_evict]:
         text = f'pod {abbreviate_list(unsafe)} is evicted although it has {SAFE_TO_EVICT}: "false"'
         yield Finding(

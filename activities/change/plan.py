@@ -5,6 +5,7 @@ from dataclasses import asdict
 
 from temporalio import activity
 
+from activities.change.local_data import with_local_data
 from activities.change.preflight.run import check_rollback, run_preflight
 from activities.create.validation import require_command_fits, require_size
 from activities.machine.etcd_members import read_members
@@ -61,7 +62,9 @@ class ChangePlanning(ActivityGroup):
             plan = plan_rollback_or_finalize(clients, record, request)
         else:
             plan = _plan_forward(clients, record, request, machines)
-        plan = with_machines(plan, record, machines, memory, read_stored_objects(clients, record))
+        objects = read_stored_objects(clients, record)
+        plan = with_machines(plan, record, machines, memory, objects)
+        plan = with_local_data(clients, record, plan, machines, memory, objects)
         return with_plan_digest(plan, record)
 
     @activity.defn(no_thread_cancel_exception=True)

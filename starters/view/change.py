@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from dataclasses import asdict
 
 from starters.runtime.terminal import wrap_for_terminal
+from starters.shared.local_data import describe_loss
 from starters.view.documents import TABLES, format_document
 from starters.view.rotation import describe_dependents
 from starters.view.tables import table
@@ -52,6 +53,7 @@ def format_plan(plan: ChangePlan, output: str, price: HourlyPrice | None = None)
         table(("FIELD", "PRESENT", "DESIRED", "TAKES"), rows, output, below="TAKES") if rows else "",
         _wrap(*(f"{number}. {stage.title}" for number, stage in enumerate(plan.stages, 1))),
         _wrap(*_describe_machines(plan)),
+        _wrap(*describe_loss(plan.local_data.losses).splitlines()) if plan.local_data.losses else "",
         _wrap(*describe_dependents(affected, wide=output == "wide")),
         _wrap(*_describe_price(price)) if price else "",
         _wrap(

@@ -12,6 +12,7 @@ from wdrip.models.change.change import ChangeStage
 from wdrip.models.change.findings import PreflightFinding
 from wdrip.models.change.rotation import RotationAction
 from wdrip.models.change.template import Template
+from wdrip.models.cluster.local_data import LocalData
 from wdrip.models.cluster.record import ClusterKey
 from wdrip.models.cluster.reference import ClusterRef
 from wdrip.models.config.cluster import ClusterConfig
@@ -50,6 +51,8 @@ class ChangeRequest(ClusterRef):
     """Rehearse each new minor version of Kubernetes or etcd first."""
     ignored_checks: list[Text] = Field(default_factory=list, max_length=32)
     """Preflight checks whose errors are treated as warnings."""
+    delete_local_volumes: bool = False
+    """For `apply`: consent to the loss of the plan's `local_data`. Those machines are tagged as released."""
     premises: Text = ""
     """For `apply`: the digest of the approved plan. If it is empty, any plan is applied."""
     requested_by: Text = ""
@@ -123,6 +126,8 @@ class ChangePlan(BaseModel):
     masters: list[str] = []
     """The instance ids of the masters that are replaced, in order."""
     pools: list[PlannedPool] = []
+    local_data: LocalData = LocalData()
+    """What is lost with the machines that are replaced."""
     findings: list[PreflightFinding] = []
     notes: list[Text] = []
     affected: dict[str, NameList] = Field(default_factory=dict, exclude_if=lambda lists: not lists)
@@ -150,4 +155,4 @@ class ChangePlan(BaseModel):
         if approved_digest and approved_digest != self.premises:
             problem = f"{self.cluster} has changed since the plan was made"
             return InvalidInput("premises", problem, "repeat the command, and read the new plan")
-        return None
+        return None if request.delete_local_volumes else self.local_data.find_refusal()

@@ -111,13 +111,7 @@ def with_findings(
         finding.model_copy(update=warning) if finding.blocks and finding.check in ignored else finding
         for finding in findings
     ]
-    notes = [*plan.notes]
-    if PreflightCheck.NODES in ignored and any(stage.kind.replaces_machines for stage in plan.stages):
-        notes.append(
-            "with --ignore-preflight nodes, a database's replicas lose their local volumes one by one, with "
-            "no time to resync, unless their pool has drain.deleteLocalVolumes"
-        )
-    return plan.model_copy(update={"findings": findings, "notes": notes})
+    return plan.model_copy(update={"findings": findings})
 
 
 def with_plan_digest(plan: ChangePlan, record: ClusterRecord) -> ChangePlan:
@@ -135,7 +129,8 @@ def with_plan_digest(plan: ChangePlan, record: ClusterRecord) -> ChangePlan:
         record.uid,
         record.change.id if record.change else "",
         record.template.model_dump_json(),
-        approved.model_dump_json(exclude={"findings", "notes", "affected", "premises"}),
+        approved.model_dump_json(exclude={"local_data", "findings", "notes", "affected", "premises"}),
+        plan.local_data.premises,
     )
     # The digest is stored as `premises`.
     return plan.model_copy(update={"premises": hashlib.sha256("\n".join(parts).encode()).hexdigest()[:16]})

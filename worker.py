@@ -45,6 +45,7 @@ from activities.delete.teardown import BucketObjects, CloudResources
 from activities.events.publish import Events
 from activities.healing.crds import CrdSteps
 from activities.healing.steps import MachineSteps
+from activities.machine.release import LocalDataConsent
 from activities.masters.steps import MasterSets, MasterSteps
 from activities.metrics.server import MetricsServer
 from activities.objects.apply import Restores
@@ -172,6 +173,7 @@ def activities(clients: Clients) -> list[Callable[..., Any]]:
         ApiAccess,
         Machines,
         CloudResources,
+        LocalDataConsent,
         BucketObjects,
         Bootstrap,
         Kubernetes,

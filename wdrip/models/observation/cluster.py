@@ -17,12 +17,19 @@ from wdrip.models.base.text import Text
 from wdrip.models.base.workflow_state import WorkflowState
 from wdrip.models.change.findings import Finding
 from wdrip.models.cluster.record import MachineRecord
-from wdrip.models.observation.workload import EvictedWorkloads, NodeData, PoolObservation, Workload
+from wdrip.models.observation.workload import (
+    EvictedWorkloads,
+    LocalVolume,
+    NodeData,
+    PoolObservation,
+    Workload,
+)
 from wdrip.models.reconcile.dependents import Dependents
 from wdrip.models.reconcile.load import LoadCheck
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.reconcile.memory import CertificateEnd
 from wdrip.models.reconcile.network_check import NetworkCheck
+from wdrip.models.reconcile.survey import Survey
 from wdrip.models.reconcile.system_events import SystemEvents
 
 UNKNOWN_STATUS = "Unknown"
@@ -336,8 +343,10 @@ class ClusterObservation(WorkflowState):
     node_data: dict[str, NodeData] = Field(default_factory=dict, exclude_if=lambda data: not data)
     """The local volumes and other ties to workloads, by Node name. Only machines that may be removed soon are
     read, so a missing entry proves nothing: the step that destroys a machine checks again."""
-    mounts: dict[str, tuple[str, ...]] = Field(default_factory=dict, exclude_if=lambda mounts: not mounts)
-    """The new entries of `Memory.mounted_claims`, for the Nodes on which pods were seen with other claims."""
+    mounts: dict[str, tuple[LocalVolume, ...]] = Field(default_factory=dict)
+    """The entries of `Memory.local_data` that have changed."""
+    survey: Survey | None = None
+    """The new value of `Memory.survey`."""
     unreadable: dict[str, Text] = Field(default_factory=dict)
     """The error of each read that failed although the API server is healthy, by `ApiRead` value."""
 

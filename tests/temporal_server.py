@@ -26,8 +26,13 @@ def find_temporal_binary() -> str:
 
 
 @asynccontextmanager
-async def temporal_server(*dynamic_config: str) -> AsyncIterator[WorkflowEnvironment]:
-    """Run a server with wdrip's search attributes. `dynamic_config`: further `key=value` settings."""
+async def temporal_server(
+    *dynamic_config: str, database: Path | None = None
+) -> AsyncIterator[WorkflowEnvironment]:
+    """Run a server with wdrip's search attributes. `dynamic_config`: further `key=value` settings.
+
+    database: the SQLite file of the server, which is created if it is missing; None for one in memory.
+    """
     settings = (
         # One shard handles 20 tasks a second by default: every activity would wait 50 ms.
         "history.transferProcessorMaxPollRPS=2000",
@@ -47,6 +52,7 @@ async def temporal_server(*dynamic_config: str) -> AsyncIterator[WorkflowEnviron
     with patch.dict(os.environ, TEMPORAL_ENVIRONMENT | {"TEMPORAL_DEBUG": "1"}):
         environment = await WorkflowEnvironment.start_local(
             dev_server_existing_path=find_temporal_binary(),
+            dev_server_database_filename=str(database) if database else None,
             dev_server_extra_args=arguments,
             dev_server_log_level="error",
             # Far more than it needs alone: other tests may run beside.

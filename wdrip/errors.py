@@ -36,6 +36,10 @@ class TakenOverError(PermanentError):
     """Another workflow manages the cluster now. The caller must not change it any more."""
 
 
+class BehindError(PermanentError):
+    """The workflow is behind the bucket, because Temporal's database was restored from an earlier moment."""
+
+
 class SetupFailedError(PermanentError):
     """A file or a command of the user's `nodeSetup` has failed on a machine."""
 

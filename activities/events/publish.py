@@ -12,6 +12,7 @@ from temporalio import activity
 
 from activities.support import clock
 from activities.support.clients import Clients
+from wdrip import names
 from wdrip.clients.errors import ThrottledError
 from wdrip.clients.notifications.formats import RATE_LIMIT_CODES
 from wdrip.clients.notifications.send import NotificationSettings, send
@@ -117,10 +118,11 @@ class Events:
     def _store(self, task: PublishTask) -> None:
         cluster = task.cluster
         bucket = self._clients.bucket(cluster.provider)
-        if task.erase:
-            remove_history(bucket, cluster.name)
-        else:
+        if not task.erase:
             append_events(bucket, cluster.name, cluster.uid, task.unstored)
+        elif bucket.get(names.cluster_key(cluster.name)) is None:
+            # Otherwise the name is in use again, and the history is no longer the deleted cluster's alone.
+            remove_history(bucket, cluster.name)
 
 
 async def publish(

@@ -10,7 +10,7 @@ from temporalio import activity
 
 from activities.backup.backups import read_running_cluster
 from activities.objects.live import LiveObjects, Workloads, open_cluster
-from activities.objects.store import OVERWRITTEN, attempt_prefix, open_lists, run_prefix
+from activities.objects.store import OVERWRITTEN, attempt_prefix, open_lists, reject_ended_restore, run_prefix
 from activities.objects.writer import ObjectWriter
 from activities.support.clients import ActivityGroup
 from activities.support.parallel import run_parallel
@@ -45,6 +45,7 @@ class Restores(ActivityGroup):
 
         Raises PermanentError if the cluster stops being Running.
         """
+        reject_ended_restore(self._clients, task.request)
         try:
             return self._apply(task)
         except InvalidInput as error:

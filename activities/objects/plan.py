@@ -10,7 +10,13 @@ from temporalio import activity
 
 from activities.objects.cascade import CascadeSearch, describe_unreadable
 from activities.objects.live import MAX_SINGLE_READS, LiveObjects, open_cluster
-from activities.objects.store import attempt_prefix, open_lists, run_prefix
+from activities.objects.store import (
+    attempt_prefix,
+    mark_restore_ended,
+    open_lists,
+    reject_ended_restore,
+    run_prefix,
+)
 from activities.recovery.credentials import read_source_secrets
 from activities.recovery.offers import is_responding, read_backup_record, read_backup_secrets
 from activities.support.clients import ActivityGroup
@@ -71,6 +77,7 @@ class RestorePlans(ActivityGroup):
         Raises InvalidInput if the target namespace is Terminating.
         """
         request, backup = task.request, task.found.dump
+        reject_ended_restore(self._clients, request)
         provider, bucket = self._clients.provider(request.provider), self._clients.bucket(request.provider)
         entry = BackupStore(bucket, backup.source).entry(backup.date)
         if entry is None:
@@ -113,7 +120,8 @@ class RestorePlans(ActivityGroup):
 
     @activity.defn(no_thread_cancel_exception=True)
     def discard_plan(self, request: RestoreRequest) -> None:
-        """Delete the objects' content that `plan_restore` stored in the bucket."""
+        """Mark the restore as ended, and delete the objects' content that `plan_restore` has stored."""
+        mark_restore_ended(self._clients, request)
         bucket = self._clients.bucket(request.provider)
         for part in bucket.list(run_prefix(request, _STEPS)):
             bucket.delete(part.key)

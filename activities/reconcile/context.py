@@ -84,8 +84,7 @@ class CloudAccess:
     def save_record(self, record: ClusterRecord, before: ClusterRecord) -> None:
         _raise_if_cancelled()
         stored = read_record(self._clients, before.key)
-        # A pause and its end are written without a new timestamp.
-        if (stored.updated, stored.pause) != (before.updated, before.pause):
+        if (stored.revision, stored.updated, stored.pause) != (before.revision, before.updated, before.pause):
             raise TemporaryError(f"the record of {record.name} was changed meanwhile")
         bucket = self._clients.bucket(record.provider)
         text = record.model_dump_json(by_alias=True, indent=2)
@@ -160,8 +159,10 @@ class PassContext:
             observation.machines, key=lambda machine: (machine.created, machine.instance_id)
         )
         machines = [machine.record for machine in oldest_first if machine.private_ip]
+        # If the workflow has written the record since it began this pass, the task's pause is the older one.
+        pause = self.task.pause if self.task.cluster.revision.includes(record.revision) else record.pause
         # Keep the recorded machines if ECS lists none: its list most likely lags.
-        changes = {"machines": machines or record.machines, "pause": self.task.pause}
+        changes = {"machines": machines or record.machines, "pause": pause}
         if changes == {"machines": record.machines, "pause": record.pause}:
             workflow_copy_at = self.task.cluster.as_of
             if workflow_copy_at is None or record.updated <= workflow_copy_at:

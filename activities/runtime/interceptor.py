@@ -20,6 +20,7 @@ from activities.support import clock
 from activities.support.clients import Clients
 from wdrip import failures
 from wdrip.errors import (
+    BehindError,
     InvalidInput,
     OutdatedError,
     PermanentError,
@@ -45,6 +46,7 @@ _FAILURE_TYPES = {
     QuorumBackError: failures.QUORUM_BACK,
     RecordGoneError: failures.RECORD_GONE,
     TakenOverError: failures.TAKEN_OVER,
+    BehindError: failures.BEHIND,
     OutdatedError: failures.OUTDATED,
     StalledError: failures.STALLED,
 }
@@ -76,7 +78,7 @@ class _Inbound(ActivityInboundInterceptor):
         clock.synchronize(info.started_time)
         heartbeats = asyncio.create_task(self._send_heartbeats())
         try:
-            with log_destination(self._clients, _find_cluster(input.args)):
+            with log_destination(self._clients, find_cluster(input.args)):
                 result = await super().execute_activity(input)
         except WdripError as error:
             failure = translate(error)
@@ -121,7 +123,7 @@ class _HeartbeatRepeater(ActivityOutboundInterceptor):
         super().heartbeat(*(self._details or activity.info().heartbeat_details))
 
 
-def _find_cluster(arguments: Sequence[Any]) -> ClusterKey | None:
+def find_cluster(arguments: Sequence[Any]) -> ClusterKey | None:
     """Return the cluster that an activity's arguments refer to, if any."""
     for argument in arguments:
         for candidate in (argument, getattr(argument, "record", None), getattr(argument, "cluster", None)):

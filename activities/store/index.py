@@ -16,8 +16,9 @@ from wdrip.errors import InvalidInput, PermanentError, TakenOverError, Temporary
 from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.base.stored import Stored, read_stored
 from wdrip.models.cluster.owner import Owner
-from wdrip.models.cluster.record import ClusterRecord
-from wdrip.planning.ownership import choose_epoch
+from wdrip.models.cluster.record import ClusterKey, ClusterRecord
+from wdrip.models.cluster.revision import Revision
+from wdrip.planning.ownership import choose_epoch, choose_record
 from wdrip.store.owners import find_owner, write_owner
 
 
@@ -57,14 +58,20 @@ class Index:
         write_owner(bucket, record.uid, first_owner)
 
     @activity.defn(no_thread_cancel_exception=True)
-    def save_record(self, record: ClusterRecord) -> None:
-        """Update the entry, or rewrite it if it is gone or damaged. Its worker nodes are left unchanged.
+    def save_record(self, record: ClusterRecord) -> Revision:
+        """Update the entry, or rewrite it if it is gone or damaged. Return the revision that it has then.
+
+        A newer entry is left unchanged, and so are the worker nodes of any entry.
 
         Raises PermanentError if it belongs to another cluster of the same name, NotUnderstoodError if it is
         from a newer version whose data would be lost, and TakenOverError if another workflow owns the
         cluster.
         """
-        _store_record(self._clients.bucket(record.provider), record)
+        return _store_record(self._clients.bucket(record.provider), record)
+
+    @activity.defn(no_thread_cancel_exception=True)
+    def check_record(self, cluster: ClusterKey) -> None:
+        """Do nothing but pass the fence, which fails this activity if the workflow is behind the bucket."""
 
 
 class Owners:
@@ -126,12 +133,15 @@ def is_own_entry(bucket: Bucket, record: ClusterRecord) -> bool:
     return identity is not None and identity.uid == record.uid and identity.epoch <= record.epoch
 
 
-def _store_record(bucket: Bucket, record: ClusterRecord) -> None:
-    """Write the cluster's index entry. See `Index.save_record` for the errors."""
+def _store_record(bucket: Bucket, record: ClusterRecord) -> Revision:
+    """Write the cluster's index entry. See `Index.save_record`."""
     key = names.cluster_key(record.name)
-    if (content := require_own_entry(bucket, record)) is not None:
-        record = record.with_workers_of(read_stored(ClusterRecord, content, key))
-    bucket.put(key, _serialize(record))
+    content = require_own_entry(bucket, record)
+    stored = None if content is None else read_stored(ClusterRecord, content, key)
+    chosen = choose_record(stored, record)
+    if chosen is not stored:
+        bucket.put(key, _serialize(chosen))
+    return chosen.revision
 
 
 def require_own_entry(bucket: Bucket, record: ClusterRecord) -> bytes | None:

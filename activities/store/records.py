@@ -1,17 +1,21 @@
 """Reads a cluster's record through a cache, so that reconcile passes continue while the bucket is down."""
 
 from collections import OrderedDict
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from contextvars import ContextVar
 from dataclasses import dataclass, replace
 from functools import partial
 from logging import getLogger
 from threading import Lock
+from time import monotonic
 
 from activities.support.clients import Clients
 from wdrip import names
 from wdrip.clients.oss import Bucket
 from wdrip.errors import PermanentError, RecordGoneError, TakenOverError, TemporaryError, WdripError
 from wdrip.models.backup.index import BackupEntry
-from wdrip.models.base.stored import read_stored
+from wdrip.models.base.stored import NotUnderstoodError, read_stored
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord
 from wdrip.store.second_copies import select_source_bucket
 
@@ -112,6 +116,28 @@ class Documents:
 DOCUMENTS = Documents()
 """This worker's cache, shared by all activities."""
 
+_READ_AHEAD = ContextVar[dict[tuple[str, str], tuple[float, Document]]]("read_ahead")
+"""When `read_ahead` has read for the running activity, and what, by bucket and key."""
+_READ_AHEAD_SECONDS = 1.0
+
+
+@contextmanager
+def read_ahead(clients: Clients, cluster: ClusterKey) -> Iterator[ClusterRecord | None]:
+    """Provide the cluster's record; None if the entry is missing, not understood or another cluster's.
+
+    A `read_record` that follows at once uses the same answer, so the two cost one request. Raises as
+    `Documents.read` does.
+    """
+    bucket, key = clients.bucket(cluster.provider), names.cluster_key(cluster.name)
+    document, record = DOCUMENTS.read(bucket, key), None
+    with suppress(NotUnderstoodError):
+        record = None if document.content is None else read_stored(ClusterRecord, document.content, key)
+    token = _READ_AHEAD.set({(bucket.name, key): (monotonic(), document)})
+    try:
+        yield record if record is not None and record.uid == cluster.uid else None
+    finally:
+        _READ_AHEAD.reset(token)
+
 
 def read_record(clients: Clients, cluster: ClusterKey, *, fresh: bool = False) -> ClusterRecord:
     """Return the cluster's record. With `fresh`, never fall back to the cache, which can hide a takeover.
@@ -122,7 +148,9 @@ def read_record(clients: Clients, cluster: ClusterKey, *, fresh: bool = False) -
     """
     bucket = clients.bucket(cluster.provider)
     key = names.cluster_key(cluster.name)
-    document = DOCUMENTS.read(bucket, key)
+    read_at, document = _READ_AHEAD.get({}).pop((bucket.name, key), (0.0, None))
+    if document is None or monotonic() > read_at + _READ_AHEAD_SECONDS:
+        document = DOCUMENTS.read(bucket, key)
     record = None if document.content is None else read_stored(ClusterRecord, document.content, key)
     read_failed = not document.fresh  # The document is then the last cached copy.
     if read_failed and (fresh or record is None or record.uid != cluster.uid):
@@ -136,7 +164,9 @@ def read_record(clients: Clients, cluster: ClusterKey, *, fresh: bool = False) -
         )
     if cluster.epoch:
         require_owner(record.epoch, cluster)
-    is_older = cluster.as_of is not None and record.updated < cluster.as_of
+    # A cached copy may lack a revision that only adds a pause. Healing must go on with it.
+    lacks_write = not read_failed and record.revision.number < cluster.revision.confirmed
+    is_older = cluster.as_of is not None and (record.updated < cluster.as_of or lacks_write)
     if is_older or record.epoch < cluster.epoch:
         message = f"oss://{bucket.name}/{key} is older than the workflow's record of {cluster.name}"
         raise TemporaryError(message) if read_failed else RecordGoneError(message)

@@ -12,12 +12,18 @@ from temporalio.api.common.v1 import WorkflowExecution
 from temporalio.api.enums.v1 import UpdateWorkflowExecutionLifecycleStage as Stage
 from temporalio.api.update.v1 import UpdateRef
 from temporalio.api.workflowservice.v1 import PollWorkflowExecutionUpdateRequest
-from temporalio.client import Client, WorkflowQueryFailedError, WorkflowUpdateRPCTimeoutOrCancelledError
+from temporalio.client import (
+    Client,
+    WorkflowQueryFailedError,
+    WorkflowUpdateFailedError,
+    WorkflowUpdateRPCTimeoutOrCancelledError,
+)
+from temporalio.exceptions import ApplicationError
 from temporalio.service import RPCError, RPCStatusCode
 
 from starters.client import temporal
 from starters.client.temporal import no_worker_error
-from wdrip import names
+from wdrip import failures, names
 from wdrip.clients.temporal.workflow_service import describe_workflow
 
 # Temporal lists a dead worker for minutes, and the SDK retries a call beyond its timeout. So after this long
@@ -37,7 +43,7 @@ _Answer = TypeVar("_Answer")
 
 
 class Update(Generic[_Answer]):
-    """One request. All attempts use the same update ID, so Temporal deduplicates them."""
+    """One request. Attempts that may have had an effect share an update ID, so Temporal deduplicates them."""
 
     def __init__(
         self, client: Client, cluster: str, send: Callable[[str], Awaitable[_Answer]], answer: type[_Answer]
@@ -107,6 +113,12 @@ class Update(Generic[_Answer]):
                 if (task := asyncio.current_task()) and task.cancelling():
                     raise
                 self._record_failure("the call timed out")
+            except WorkflowUpdateFailedError as error:
+                is_behind = isinstance(error.cause, ApplicationError) and error.cause.type == failures.BEHIND
+                if not is_behind or aborts >= _MAX_ABORTS:
+                    raise
+                # The workflow has changed nothing, and takes the bucket's record in its next run.
+                self._update_id, aborts = uuid.uuid4().hex, aborts + 1
             except RPCError as error:
                 if _ABORTED in error.message and aborts < _MAX_ABORTS:
                     aborts += 1

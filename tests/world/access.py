@@ -1,5 +1,7 @@
 """The simulated world behind the face that a pass reads and writes."""
 
+from contextlib import nullcontext
+
 from activities.reconcile.status import StatusTask
 from activities.store.memory import LoadedMemory
 from activities.store.records import require_owner
@@ -10,6 +12,27 @@ from wdrip.models.cluster.record import ClusterKey, ClusterRecord
 from wdrip.models.observation.cluster import Observed
 from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.stored_memory import StoredMemory
+
+
+class SimulatedEntries:
+    """See `activities.runtime.fence.Entries`."""
+
+    def __init__(self, world: World) -> None:
+        self._world = world
+
+    def read(self, cluster: ClusterKey):
+        found = self._world.index.get(cluster.name)
+        return nullcontext(found if found and found.uid == cluster.uid else None)
+
+    def was_deleted(self, cluster: ClusterKey) -> bool:
+        return cluster.uid in self._world.deleted
+
+    def is_owned_here(self, record: ClusterRecord) -> bool:
+        owner = self._world.owners.get(record.uid)
+        return owner is not None and (owner.epoch, owner.installation) == (
+            record.epoch,
+            self._world.installation,
+        )
 
 
 class SimulatedAccess:

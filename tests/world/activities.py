@@ -21,6 +21,7 @@ from activities.tasks import (
     ValidationResult,
 )
 from tests.world.change_activities import change_activities
+from tests.world.local_data import local_data_activities
 from tests.world.objects import object_activities
 from tests.world.recovery_activities import RecoveryActivities
 from tests.world.steps import step_activities
@@ -28,12 +29,25 @@ from tests.world.stocked import PACKAGE
 from tests.world.world import World
 from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.cluster.owner import Owner
-from wdrip.models.cluster.record import ClusterRecord, InfrastructureOutputs, MachineRecord, Versions
+from wdrip.models.cluster.record import (
+    ClusterKey,
+    ClusterRecord,
+    InfrastructureOutputs,
+    MachineRecord,
+    Versions,
+)
 from wdrip.models.cluster.requests import CreateRequest
-from wdrip.planning.ownership import choose_epoch
+from wdrip.models.cluster.revision import Revision
+from wdrip.planning.ownership import choose_epoch, choose_record
 
 CERTIFICATE = "-----BEGIN CERTIFICATE-----\nsimulated\n-----END CERTIFICATE-----"
 VERSIONS = Versions(kubernetes="1.20.2", etcd="3.4.23", runtime="containerd 1.6.20")
+
+
+def _has_only_new_revision(record: ClusterRecord, found: ClusterRecord | None) -> bool:
+    if found is None or found.revision.number >= record.revision.number:
+        return False
+    return found.without_workers.model_copy(update={"revision": record.revision}) == record
 
 
 class SimulatedActivities(RecoveryActivities):
@@ -41,7 +55,8 @@ class SimulatedActivities(RecoveryActivities):
 
     def __init__(self, world: World) -> None:
         super().__init__(world)
-        for item in (*step_activities(world), *object_activities(), *change_activities(world)):
+        others = (*object_activities(), *change_activities(world), *local_data_activities(world))
+        for item in (*step_activities(world), *others):
             setattr(self, item.__name__, item)
 
     def all_of(self) -> list[Any]:
@@ -105,17 +120,26 @@ class SimulatedActivities(RecoveryActivities):
         )
 
     @activity.defn(no_thread_cancel_exception=True)
-    def save_record(self, record: ClusterRecord) -> None:
-        with self._world.call("save_record"):
+    def save_record(self, record: ClusterRecord) -> Revision:
+        # A write that only advances the revision changes nothing that a test of the steps would list.
+        is_progress = _has_only_new_revision(record, self._world.index.get(record.name))
+        with (self._world.look if is_progress else self._world.call)("save_record"):
             found = self._world.index.get(record.name)
             require_owner(found.epoch if found else 0, record)
-            self._world.index[record.name] = record.with_workers_of(found) if found else record
+            self._world.index[record.name] = chosen = choose_record(found, record)
+        return chosen.revision
+
+    @activity.defn(no_thread_cancel_exception=True)
+    def check_record(self, cluster: ClusterKey) -> None:
+        with self._world.look("check_record"):
+            pass
 
     @activity.defn(no_thread_cancel_exception=True)
     def remove_record(self, record: ClusterRecord) -> None:
         with self._world.call("remove_record"):
             found = self._world.index.get(record.name)
             if found and found.uid == record.uid:
+                self._world.deleted.add(record.uid)
                 del self._world.index[record.name]
                 self._world.kept_objects.pop(record.name, None)
                 self._world.memories.pop(record.name, None)

@@ -67,6 +67,8 @@ class World:
     index: dict[str, ClusterRecord] = field(default_factory=dict)
     owners: dict[str, Owner] = field(default_factory=dict)
     """Uid of a cluster to its latest owner."""
+    deleted: set[str] = field(default_factory=set)
+    """The uids that the bucket marks as deleted."""
     installation: str = "default at temporal.test:7233"
     """Where the workflows run."""
     kept_objects: dict[str, StoredObjects] = field(default_factory=dict)

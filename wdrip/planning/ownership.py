@@ -4,6 +4,7 @@ import re
 
 from wdrip.errors import InvalidInput
 from wdrip.models.cluster.owner import Owner, get_namespace_id
+from wdrip.models.cluster.record import ClusterKey, ClusterRecord
 
 _LOOPBACK = re.compile(r" at (localhost|127\.0\.0\.1):")
 
@@ -28,6 +29,24 @@ def choose_epoch(
     if not take_over and not has_address(owner, installation):
         require_installation(name, owner, installation)
     return max(epoch, owner.epoch) + 1
+
+
+def may_be_newer(stored: ClusterRecord, known: ClusterKey) -> bool:
+    """True if the bucket's record has a write that the workflow had not made when it made the key."""
+    if stored.revision.number or known.revision.number:
+        return not known.revision.includes(stored.revision)
+    return known.as_of is not None and stored.updated > known.as_of
+
+
+def choose_record(stored: ClusterRecord | None, written: ClusterRecord) -> ClusterRecord:
+    """Return what the index must hold after a workflow's write: `stored` itself, if that is newer.
+
+    The worker nodes come from the stored record, because a workflow's copy does not list them.
+    """
+    if stored is not None and not written.revision.includes(stored.revision):
+        return stored
+    written = written.model_copy(update={"revision": written.revision.as_stored})
+    return written.with_workers_of(stored) if stored else written
 
 
 def is_installation(owner: Owner, installation: str) -> bool:

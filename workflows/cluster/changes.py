@@ -37,7 +37,7 @@ with workflow.unsafe.imports_passed_through():
     from wdrip.models.cluster.requests import Accepted, StopRequest
     from wdrip.models.reconcile.decision import Act, Decision, Wait
     from wdrip.models.reconcile.step_kind import StepKind
-from workflows.cluster import validators
+from workflows.cluster import local_data, validators
 from workflows.cluster.managed import ManagedCluster, describe_requester
 from workflows.cluster.ownership import ensure_adopted
 from workflows.cluster.state import RECONCILE
@@ -129,7 +129,10 @@ async def apply(cluster: ManagedCluster, request: ChangeRequest) -> Accepted:
     if approved.is_empty:
         return cluster.accepted("apply", "nothing differs")
     _apply_plan(cluster, approved, request)
-    return await _save_and_accept(cluster, "apply")
+    accepted = await _save_and_accept(cluster, "apply")
+    # This comes last, so that a rejected request leaves no consent behind.
+    accepted.notes += await local_data.release_planned(cluster, approved.local_data, request.requested_by)
+    return accepted
 
 
 async def stop(cluster: ManagedCluster, request: StopRequest) -> Accepted:

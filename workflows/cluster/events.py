@@ -50,6 +50,7 @@ class EventPublisher:
         self._end: datetime | None = None
         """When to stop retrying; None until `finish` is called."""
         self._erase = False
+        self._is_muted = False
         self.is_sending = False
         """True while a notification may be in flight. Continuing as new then would send it twice."""
 
@@ -71,6 +72,10 @@ class EventPublisher:
             self._end, self._erase = workflow.now() + _LAST_RETRIES_WITHIN, erase
             self._due, self._changed = workflow.now(), True
             await workflow.wait_condition(self._task.done)
+
+    def mute(self) -> None:
+        """Publish nothing more in this run."""
+        self._is_muted = True
 
     def record_operation(self, operation: Operation, *, notify: bool = True) -> None:
         self._state.reconcile.remember(operation)
@@ -202,7 +207,7 @@ class EventPublisher:
         record, stream = self._state.record, self._stream
         # Clear the time of the next attempt now, because an event recorded during this one sets it again.
         self._due = None
-        if record is None or not (stream.unstored or stream.unsent or self._erase):
+        if record is None or self._is_muted or not (stream.unstored or stream.unsent or self._erase):
             return
         paused_until = record.pause.until if record.pause else None
         task = stream.make_task(record.key, paused_until, last=self._end is not None, erase=self._erase)

@@ -1,5 +1,6 @@
 """What the parts of the `Cluster` workflow share (state, record, progress), and how the Web UI shows it."""
 
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from datetime import datetime, timedelta
 
@@ -10,7 +11,7 @@ from temporalio.exceptions import ApplicationError, FailureError
 with workflow.unsafe.imports_passed_through():
     from activities.store.index import Index
     from wdrip import names
-    from wdrip.failures import PERMANENT, TAKEN_OVER
+    from wdrip.failures import BEHIND, PERMANENT, TAKEN_OVER
     from wdrip.models.api.conditions import NEEDS_USER, Reason
     from wdrip.models.change.change import ChangePhase
     from wdrip.models.cluster.operation import Operation
@@ -18,6 +19,7 @@ with workflow.unsafe.imports_passed_through():
     from wdrip.models.cluster.record import ClusterRecord, Phase
     from wdrip.models.cluster.reference import ClusterRef
     from wdrip.models.cluster.requests import Accepted
+    from wdrip.models.cluster.revision import Revision
     from wdrip.models.cluster.rotation_advice import describe_interruption, describe_waiting
     from wdrip.models.reconcile.memory import Outcome
 from workflows.cluster.events import EventPublisher
@@ -38,6 +40,12 @@ _KEYS = {name: SearchAttributeKey.for_keyword(name) for name in names.SEARCH_ATT
 
 def describe_requester(user: str) -> str:
     return f"requested by {user or 'an unknown user'}"
+
+
+def behind_error(cluster: str) -> ApplicationError:
+    """Return the error of a request that reached a workflow which is behind the bucket."""
+    message = f"the bucket has a newer record of {cluster} than Temporal, so nothing was changed; try again"
+    return ApplicationError(message, type=BEHIND, non_retryable=True)
 
 
 class ManagedCluster:
@@ -126,16 +134,39 @@ class ManagedCluster:
     def add_notes(self, *notes: str) -> None:
         self.update_record(notes=[*self.record.notes, *notes])
 
+    def begin_revision(self) -> None:
+        """Give the record a new revision, which the next write stores.
+
+        Call it after work that must not be repeated, even if the record is unchanged. A workflow that is
+        restored from before that work then finds itself behind the bucket.
+        """
+        self._set_revision(self.record.revision.next(workflow.now()))
+        self.run.revised = self.record
+
+    def _set_revision(self, revision: Revision) -> None:
+        self.state.record = self.record.model_copy(update={"revision": revision})
+
+    async def _write_record(
+        self, run: Callable[..., Awaitable[Revision]], summary: str, deadline: timedelta
+    ) -> None:
+        """Write the record, unless the bucket has a newer one. run: `run_activity` or `run_check`."""
+        if not (self.record.revision.unconfirmed and _is_same(self.run.revised, self.record)):
+            self.begin_revision()
+        stored = await run(Index.save_record, self.record, summary, deadline)
+        if not self.record.revision.includes(stored):
+            raise behind_error(self.name)
+        self._set_revision(self.record.revision.confirm(stored))
+
     async def save_record(self, summary: str) -> None:
-        """Write the record to the index. Raises ActivityError if that fails."""
-        await run_activity(Index.save_record, self.record, summary, HOUSEKEEPING_DEADLINE)
+        """Write the record to the index. Raises FailureError if that fails."""
+        await self._write_record(run_activity, summary, HOUSEKEEPING_DEADLINE)
 
     async def save_record_now(self, summary: str) -> str:
         """Write the record from an update handler, because a long step may delay the loop's next write.
         Return why that failed, or an empty string."""
         self.run.saving_updates += 1
         try:
-            await run_check(Index.save_record, self.record, summary, _SAVE_NOW_DEADLINE)
+            await self._write_record(run_check, summary, _SAVE_NOW_DEADLINE)
         except FailureError as error:
             return describe_failure(error)
         finally:
@@ -146,8 +177,8 @@ class ManagedCluster:
         """Write the record if it is marked as unsaved. Return why that failed, or an empty string."""
         if not self.state.record_unsaved:
             return ""
-        if self.run.saving_updates and workflow.patched("save-after-updates"):
-            # Wait for update handlers that are saving an older copy, which must not overwrite this one.
+        if self.run.saving_updates:
+            # OSS has no conditional overwrite, so avoid two writes at the same time.
             with suppress(TimeoutError):
                 await workflow.wait_condition(lambda: not self.run.saving_updates, timeout=_SAVE_NOW_DEADLINE)
         previous_timestamp = self.record.updated
@@ -155,7 +186,7 @@ class ManagedCluster:
         self.update_record()
         record = self.record
         try:
-            await run_activity(Index.save_record, record, summary, timedelta(minutes=1))
+            await self._write_record(run_activity, summary, timedelta(minutes=1))
         except FailureError as error:
             if failure_type(error) == TAKEN_OVER:
                 self.state.taken_over = describe_failure(error)
@@ -165,9 +196,15 @@ class ManagedCluster:
                 self.state.record = self.record.model_copy(update={"updated": previous_timestamp})
             return f"the index could not be updated: {describe_failure(error)}"
         # If an update handler changed the record during the write, it is still unsaved.
-        if self.state.record is record:
+        if _is_same(record, self.record):
             self.state.record_unsaved = False
         return ""
+
+
+def _is_same(earlier: ClusterRecord | None, record: ClusterRecord) -> bool:
+    """True if the records differ at most in their timestamps and revisions."""
+    stamps = {"updated": record.updated, "revision": record.revision}
+    return earlier is not None and earlier.model_copy(update=stamps) == record
 
 
 def _read_search_attributes() -> dict[str, str]:

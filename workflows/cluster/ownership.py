@@ -27,7 +27,7 @@ def explain_how_to_continue(cluster: ManagedCluster) -> str:
 async def adopt(cluster: ManagedCluster, request: AdoptRequest) -> Accepted:
     """Handle the `adopt` update. If the cluster is not Running, only its ownership changes: the interrupted
     operation must be requested again."""
-    if _is_adopted(cluster):
+    if is_adopted(cluster):
         return cluster.accepted("adopt", "this installation already manages the cluster")
     if cluster.record.phase is Phase.RUNNING:
         started = workflow.now()
@@ -44,12 +44,16 @@ async def ensure_adopted(cluster: ManagedCluster, *, take_over: bool = False) ->
 
     Raises ApplicationError if another installation manages it.
     """
-    if _is_adopted(cluster):
+    if is_adopted(cluster):
         return
     record = await _acquire(cluster, take_over=take_over)
     # Another update may have adopted it during the await.
-    if _is_adopted(cluster):
-        return
+    if not is_adopted(cluster):
+        begin_managing(cluster, record)
+
+
+def begin_managing(cluster: ManagedCluster, record: ClusterRecord) -> None:
+    """Take the record with which this workflow has become the owner, and let the loop reconcile."""
     cluster.state.record, cluster.state.has_owner = record, True
     if record.phase is Phase.RECOVERING:
         # A recovery was lost with its workflow, so MasterSet and NodePools may have the backup's sizes.
@@ -62,19 +66,22 @@ async def ensure_adopted(cluster: ManagedCluster, *, take_over: bool = False) ->
 async def wait_for_adoption(cluster: ManagedCluster) -> str | None:
     """Wait until an update adopts the cluster. Return None then, or else the workflow's final result."""
     run = cluster.run
-    if _is_adopted(cluster):
+    if is_adopted(cluster):
         return None
     try:
         await workflow.wait_condition(
-            lambda: _is_adopted(cluster) or run.rejection is not None or run.ownership_only,
+            lambda: is_adopted(cluster) or run.rejection is not None or run.ownership_only,
             timeout=FIRST_REQUEST_TIMEOUT + _ACQUIRE_DEADLINE,
         )
     except TimeoutError:
-        return f"the workflow ended because it accepted no request for cluster {cluster.name} in time"
-    if not _is_adopted(cluster):
+        # A delete reads the local data before it adopts the cluster, and may have arrived only just now.
+        await workflow.wait_condition(lambda: is_adopted(cluster) or workflow.all_handlers_finished())
+        if not is_adopted(cluster):
+            return f"the workflow ended because it accepted no request for cluster {cluster.name} in time"
+    if not is_adopted(cluster):
         # Another update may still succeed.
-        await workflow.wait_condition(lambda: _is_adopted(cluster) or workflow.all_handlers_finished())
-    if _is_adopted(cluster):
+        await workflow.wait_condition(lambda: is_adopted(cluster) or workflow.all_handlers_finished())
+    if is_adopted(cluster):
         return None
     return f"refused: {run.rejection.message}" if run.rejection else "this run took the cluster over"
 
@@ -94,18 +101,23 @@ async def ensure_owner_recorded(cluster: ManagedCluster) -> None:
 async def release(cluster: ManagedCluster) -> str:
     """Stop the watch and the backup schedule after a takeover, and return the workflow's result."""
     cluster.wakeup.stop_watch()
-    summary = f"Delete this installation's backup schedule for {cluster.name}"
-    try:
-        await run_activity(BackupSchedules.unschedule_backups, cluster.record, summary, HOUSEKEEPING_DEADLINE)
-    except FailureError as error:
-        workflow.logger.warning("the backup schedule could not be deleted: %s", describe_failure(error))
+    await unschedule_backups(cluster)
     cluster.tracker.end_wait()
     await cluster.events.finish()
     await workflow.wait_condition(workflow.all_handlers_finished)
     return cluster.state.taken_over
 
 
-def _is_adopted(cluster: ManagedCluster) -> bool:
+async def unschedule_backups(cluster: ManagedCluster) -> None:
+    """Delete this installation's backup schedule for the cluster. A failure is only logged."""
+    summary = f"Delete this installation's backup schedule for {cluster.name}"
+    try:
+        await run_activity(BackupSchedules.unschedule_backups, cluster.record, summary, HOUSEKEEPING_DEADLINE)
+    except FailureError as error:
+        workflow.logger.warning("the backup schedule could not be deleted: %s", describe_failure(error))
+
+
+def is_adopted(cluster: ManagedCluster) -> bool:
     """True once this workflow manages the cluster. One that starts from an index entry is Pending."""
     return cluster.state.progress.phase is not Phase.PENDING
 

@@ -13,7 +13,7 @@ from temporalio.exceptions import FailureError
 with workflow.unsafe.imports_passed_through():
     from activities.masters.steps import MasterSets
     from activities.reconcile.reconcile import Reconcile
-    from activities.reconcile.tasks import LastStep, Pass, PassTask
+    from activities.reconcile.tasks import Forget, LastStep, Pass, PassTask
     from activities.tasks import ScaleTask
     from wdrip.failures import RECORD_GONE, TAKEN_OVER
     from wdrip.models.api.conditions import Reason
@@ -80,7 +80,10 @@ class Reconciler:
             return
 
         await cluster.wakeup.ensure_watch(cluster.record.key)
+        unwritten = self._state.unwritten
         sizes_failure = await follow_up.write_sizes(cluster)
+        if unwritten and not sizes_failure:
+            cluster.begin_revision()
         # Write a requested scale only after a recovery's sizes, which would otherwise overwrite it.
         if not sizes_failure:
             await self._write_requested_replicas()
@@ -89,6 +92,8 @@ class Reconciler:
 
         change_before, reclaims_before = cluster.record.change, self.reclaims.begun
         result, decision = await self._run_pass(sizes_failure, save_failure)
+        if result and not save_failure:
+            await self._save_revision()
         decision = changes.enforce_deadline(cluster, decision)
         if await changes.is_pass_stale(
             cluster, change_before, decided=result is not None and not save_failure
@@ -100,8 +105,18 @@ class Reconciler:
             has_new_notice = self.reclaims.begun != reclaims_before
             if not interrupted() and cluster.record.pause is None and not has_new_notice:
                 await self._steps.run(decision, result, sizes_failure)
+                if decision.step.traits.destructive:
+                    cluster.begin_revision()
             return
         await self._do_housekeeping_and_wait(result, decision, save_failure, interrupted)
+
+    async def _save_revision(self) -> None:
+        """Write the record if the bucket may lack its revision. A failure must not stop healing."""
+        cluster = self._cluster
+        if not cluster.record.revision.unconfirmed or cluster.run.saving_updates:
+            return
+        if problem := await cluster.save_record_now("Record the progress in the index"):
+            workflow.logger.warning("the index could not be updated: %s", problem)
 
     async def _do_housekeeping_and_wait(
         self, result: Pass | None, decision: Decision, save_failure: str, interrupted: Callable[[], bool]
@@ -120,6 +135,7 @@ class Reconciler:
         # Delete the machines that a recovery has stopped, once the masters need no more work.
         may_retire = result and result.masters_settled and not save_failure
         if may_retire and await follow_up.retire_old_machines(cluster):
+            cluster.begin_revision()
             return
 
         until = decision.until if isinstance(decision, Wait) else None
@@ -170,6 +186,8 @@ class Reconciler:
         cluster.run.actions_needed = result.actions_needed
         if result.record is not None:
             self._state.record = result.record.of(cluster.record)
+        if task.forget is not Forget.NOTHING and state.forget is Forget.NOTHING:
+            cluster.begin_revision()
         if save_failure:
             result = _allow_only_healing(result, cluster.record.change, save_failure)
         decision = await self._quorum_loss.handle(result.decision)
@@ -193,6 +211,7 @@ class Reconciler:
             prefix = f"the MasterSet cannot be set to {request.target} replicas: "
             self._cluster.run.scale_failure = describe_refused(prefix, self._scale_failure)
             return
+        self._cluster.begin_revision()
         # Another number may have been requested during the await.
         if state.scale is request:
             state.scale = None

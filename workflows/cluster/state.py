@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import datetime, timedelta
+from enum import StrEnum
 from itertools import accumulate
 from typing import Annotated, Any, Self
 
@@ -202,6 +203,13 @@ class MachinesToRetire(BaseModel):
 Retiring = MachinesToRetire  # released name
 
 
+class Behind(StrEnum):
+    """What the bucket knows that the workflow did not."""
+
+    RECORD = "Record"
+    DELETED = "Deleted"
+
+
 class ClusterState(BaseModel):
     """Input of the `Cluster` workflow, and all that it carries from one run to the next.
 
@@ -241,6 +249,10 @@ class ClusterState(BaseModel):
     """True if the bucket records this workflow as the owner. 0.3.0 and earlier recorded no owner."""
     taken_over: str = ""
     """The error that showed that another workflow manages the cluster now; empty until then."""
+    behind: Behind | None = None
+    """Set from when the workflow finds itself behind the bucket until it has adopted the cluster again."""
+    caught_up: AwareDatetime | None = None
+    """When it last did so."""
     unwritten: Annotated[SizesTask | None, BeforeValidator(_replace_record_with_key)] = None
     """Sizes that a recovery must still write. Until then, nothing acts on the restored objects."""
 
@@ -316,6 +328,10 @@ class RunState:
     """True while the update `apply` is being handled."""
     saving_updates: int = 0
     """How many updates are writing the record."""
+    revised: ClusterRecord | None = None
+    """The record as it was when it got its revision. A retry of a failed write uses that revision again."""
+    is_ending: bool = False
+    """True if the workflow is behind the bucket, and ends instead of managing the cluster again."""
     rehearsal: asyncio.Task[None] | None = None
     last_pass: datetime | None = None
 

@@ -14,10 +14,11 @@ from temporalio.workflow import ContinueAsNewVersioningBehavior
 with workflow.unsafe.imports_passed_through():
     from wdrip.models.api.conditions import Reason
     from wdrip.models.apply.plan import ChangePlan, ChangeRequest
+    from wdrip.models.cluster.local_data import LocalData, LocalDataRequest, ReleaseRequest
     from wdrip.models.cluster.operation import OperationReport, Operations
     from wdrip.models.cluster.pause import PauseRequest, ResumeRequest
     from wdrip.models.cluster.progress import ChangeProgress, Progress, StepStatus
-    from wdrip.models.cluster.record import ClusterRecord
+    from wdrip.models.cluster.record import ClusterRecord, NewerRecord
     from wdrip.models.cluster.reference import ClusterRef
     from wdrip.models.cluster.requests import (
         Accepted,
@@ -29,8 +30,14 @@ with workflow.unsafe.imports_passed_through():
     )
     from wdrip.models.cluster.settings import ConfigureRequest
     from wdrip.models.reconcile.master_replicas import check_replicas
-    from wdrip.models.recovery.plan import ApproveRequest, OfferResponse, RecoverRequest, WithdrawRequest
-from workflows.cluster import changes, health_checks, ownership, pause, validators
+    from wdrip.models.recovery.plan import (
+        ApproveRequest,
+        OfferResponse,
+        RecoverRequest,
+        Stage,
+        WithdrawRequest,
+    )
+from workflows.cluster import catch_up, changes, health_checks, local_data, ownership, pause, validators
 from workflows.cluster.managed import ManagedCluster, describe_requester, explain_cancellation
 from workflows.cluster.operations.base import LongOperation
 from workflows.cluster.operations.create import CreateOperation
@@ -39,14 +46,15 @@ from workflows.cluster.operations.recover import RecoverOperation
 from workflows.cluster.reconcile import Reconciler
 from workflows.cluster.recovery.offers import Offers
 from workflows.cluster.state import RECONCILE, RECOVER, ClusterState
-from workflows.common.run_activity import run_shielded
+from workflows.common.run_activity import ignore_result, run_shielded
 
 
 @workflow.defn(name="Cluster")
 class Cluster:
     """Makes every change to one cluster, and so is its lock and its queue.
 
-    An update only accepts and records a request. The loop in `run` then runs one thing at a time.
+    An update only accepts and records a request, within `catch_up.checked`. The loop in `run` then runs one
+    thing at a time.
     """
 
     @workflow.init
@@ -77,25 +85,52 @@ class Cluster:
 
     @workflow.update(description="Delete the cluster and everything that was created for it")
     async def delete(self, request: DeleteRequest) -> Accepted:
-        """Return at once. If a delete is already running, only confirm that."""
-        return await self._delete.accept(request)
+        """Return once the delete is queued. If a delete is already running, only confirm that.
+
+        Fails with ApplicationError of type InvalidInput if local data would be lost without consent.
+        """
+        async with catch_up.checked(self._cluster, self._validate_delete, request):
+            return await self._delete.accept(request)
 
     @delete.validator
     def _validate_delete(self, request: DeleteRequest) -> None:
         self._delete.validate(request)
 
+    @workflow.update(description="Say which local data the machines have; nothing is changed")
+    async def read_local_data(self, request: LocalDataRequest) -> LocalData:
+        """Fails with ApplicationError of type InvalidInput if a named machine is not the cluster's."""
+        async with catch_up.checked(self._cluster, self._validate_read_local_data, request):
+            return await local_data.read(self._cluster, request.machines)
+
+    @read_local_data.validator
+    def _validate_read_local_data(self, request: LocalDataRequest) -> None:
+        validators.require_same_cluster(self._cluster, request)
+
+    @workflow.update(description="Consent to the loss of the local data of these machines")
+    async def release(self, request: ReleaseRequest) -> Accepted:
+        """Return once the machines have the tag. Fails like `read_local_data`."""
+        async with catch_up.checked(self._cluster, self._validate_release, request):
+            return await local_data.release(self._cluster, request)
+
+    @release.validator
+    def _validate_release(self, request: ReleaseRequest) -> None:
+        local_data.validate_release(self._cluster, request)
+
     @workflow.update(description="Set the number of masters")
     async def scale(self, request: ScaleRequest) -> Accepted:
         """Return at once. The number is written to the MasterSet after the running step."""
-        await ownership.ensure_adopted(self._cluster)
-        notes = [warning] if (warning := check_replicas(request.target).message) else []
-        if waiting := self._state.reconcile.scale:
-            notes.append(f"this replaces the waiting request for {waiting.target}")
-        self._state.reconcile.scale = request
-        self._state.begin(RECONCILE)
-        self._state.progress.condition = Reason.NOT_SEEN_YET
-        self._cluster.wakeup.wake()
-        return self._cluster.accepted("scale", *notes, *self._note_running_step(), *pause.note(self._cluster))
+        async with catch_up.checked(self._cluster, self._validate_scale, request):
+            await ownership.ensure_adopted(self._cluster)
+            notes = [warning] if (warning := check_replicas(request.target).message) else []
+            if waiting := self._state.reconcile.scale:
+                notes.append(f"this replaces the waiting request for {waiting.target}")
+            self._state.reconcile.scale = request
+            self._state.begin(RECONCILE)
+            self._state.progress.condition = Reason.NOT_SEEN_YET
+            self._cluster.wakeup.wake()
+            return self._cluster.accepted(
+                "scale", *notes, *self._note_running_step(), *pause.note(self._cluster)
+            )
 
     @scale.validator
     def _validate_scale(self, request: ScaleRequest) -> None:
@@ -104,18 +139,21 @@ class Cluster:
     @workflow.update(description="Change settings of the cluster")
     async def configure(self, request: ConfigureRequest) -> Accepted:
         """Return at once. The index and the backup schedule are updated after the running step."""
-        await ownership.ensure_adopted(self._cluster)
-        record, settings = self._cluster.record, request.settings
-        self._state.record = record.model_copy(update={"config": settings.apply_to(record.config)})
-        self._state.record_unsaved = True
-        # Force another check of the backups, because that check applies a new policy to their schedule.
-        self._state.reconcile.backups_seen = None
-        why = describe_requester(request.requested_by)
-        self._cluster.log_operation(
-            "configure", settings.description, why, workflow.now(), by=request.requested_by
-        )
-        self._cluster.wakeup.wake()
-        return self._cluster.accepted("configure")
+        async with catch_up.checked(self._cluster, self._validate_configure, request):
+            await ownership.ensure_adopted(self._cluster)
+            # An adoption may have changed the record, and the new policy is merged into the record's.
+            validators.validate_configure(self._cluster, request)
+            record, settings = self._cluster.record, request.settings
+            self._state.record = record.model_copy(update={"config": settings.apply_to(record.config)})
+            self._state.record_unsaved = True
+            # Force another check of the backups, because that check applies a new policy to their schedule.
+            self._state.reconcile.backups_seen = None
+            why = describe_requester(request.requested_by)
+            self._cluster.log_operation(
+                "configure", settings.description, why, workflow.now(), by=request.requested_by
+            )
+            self._cluster.wakeup.wake()
+            return self._cluster.accepted("configure")
 
     @configure.validator
     def _validate_configure(self, request: ConfigureRequest) -> None:
@@ -124,7 +162,8 @@ class Cluster:
     @workflow.update(description="Plan a change of the configuration or the version; nothing is changed")
     async def plan_change(self, request: ChangeRequest) -> ChangePlan:
         """Return the plan. Fails with ApplicationError of type InvalidInput if the change is impossible."""
-        return await changes.plan(self._cluster, request)
+        async with catch_up.checked(self._cluster, self._validate_plan_change, request):
+            return await changes.plan(self._cluster, request)
 
     @plan_change.validator
     def _validate_plan_change(self, request: ChangeRequest) -> None:
@@ -137,7 +176,8 @@ class Cluster:
         Fails with ApplicationError of type InvalidInput if the plan is not the approved one, or a preflight
         check fails.
         """
-        return await changes.apply(self._cluster, request)
+        async with catch_up.checked(self._cluster, self._validate_apply, request):
+            return await changes.apply(self._cluster, request)
 
     @apply.validator
     def _validate_apply(self, request: ChangeRequest) -> None:
@@ -146,7 +186,8 @@ class Cluster:
     @workflow.update(description="Stop the running change")
     async def stop_change(self, request: StopRequest) -> Accepted:
         """Return at once. The change stops after the running step, as if it had failed."""
-        return await changes.stop(self._cluster, request)
+        async with catch_up.checked(self._cluster, self._validate_stop_change, request):
+            return await changes.stop(self._cluster, request)
 
     @stop_change.validator
     def _validate_stop_change(self, request: StopRequest) -> None:
@@ -155,7 +196,8 @@ class Cluster:
     @workflow.update(description="Pause healing, scaling and automatic recovery for a limited time")
     async def pause(self, request: PauseRequest) -> Accepted:
         """Pause the cluster at once. If a step is still running, a note in the result names it."""
-        return await pause.pause(self._cluster, request)
+        async with catch_up.checked(self._cluster, self._validate_pause, request):
+            return await pause.pause(self._cluster, request)
 
     @pause.validator
     def _validate_pause(self, request: PauseRequest) -> None:
@@ -164,7 +206,8 @@ class Cluster:
     @workflow.update(description="End the pause now")
     async def resume(self, request: ResumeRequest) -> Accepted:
         """End the pause. Fails with ApplicationError of type InvalidInput if the cluster is not paused."""
-        return await pause.resume(self._cluster, request)
+        async with catch_up.checked(self._cluster, self._validate_resume, request):
+            return await pause.resume(self._cluster, request)
 
     @resume.validator
     def _validate_resume(self, request: ResumeRequest) -> None:
@@ -176,7 +219,8 @@ class Cluster:
 
         Fails with ApplicationError of type InvalidInput if another installation manages it.
         """
-        return await ownership.adopt(self._cluster, request)
+        async with catch_up.checked(self._cluster, self._validate_adopt, request):
+            return await ownership.adopt(self._cluster, request)
 
     @adopt.validator
     def _validate_adopt(self, request: AdoptRequest) -> None:
@@ -188,7 +232,8 @@ class Cluster:
 
         Fails with ApplicationError of type InvalidInput or PermanentError if nothing can be recovered.
         """
-        return await self._recover.accept(request)
+        async with catch_up.checked(self._cluster, self._validate_recover, request):
+            return await self._recover.accept(request)
 
     @recover.validator
     def _validate_recover(self, request: RecoverRequest) -> None:
@@ -201,9 +246,10 @@ class Cluster:
         A stale offer is planned again first. If the plan has changed, the new one is offered instead, and
         this fails with ApplicationError of type InvalidInput.
         """
-        await self._offers.approve(request)
-        self._cluster.wakeup.wake()
-        return self._cluster.accepted(RECOVER, *self._note_running_step())
+        async with catch_up.checked(self._cluster, self._validate_approve, request):
+            await self._offers.approve(request)
+            self._cluster.wakeup.wake()
+            return self._cluster.accepted(RECOVER, *self._note_running_step())
 
     @approve.validator
     def _validate_approve(self, request: ApproveRequest) -> None:
@@ -260,9 +306,22 @@ class Cluster:
     def record(self) -> ClusterRecord | None:
         return self._state.record
 
+    @workflow.query(description="For the worker: whether this workflow has written that record itself")
+    def knows(self, newer: NewerRecord) -> bool:
+        return catch_up.knows(self._cluster, newer)
+
+    @workflow.signal(description="The worker has found a newer record in the bucket")
+    def fell_behind(self, newer: NewerRecord) -> None:
+        catch_up.fall_behind(self._cluster, newer)
+
     @workflow.signal(description="A child workflow reports its progress")
-    def report(self, progress: Progress) -> None:
+    async def report(self, progress: Progress) -> None:
+        had_switched = _has_switched(self._state.progress)
         self._cluster.tracker.merge(progress)
+        if _has_switched(self._state.progress) and not had_switched:
+            # A recovery that is restored from before now must not roll back the master that serves.
+            self._cluster.begin_revision()
+            await self._cluster.save_record_now("Record the recovery's progress in the index")
 
     @workflow.signal(description="A backup was taken")
     def backed_up(self) -> None:
@@ -286,12 +345,23 @@ class Cluster:
         Cancelling the workflow rolls back a create. After the create, cancellation is rejected, because the
         cluster would be left unmanaged.
         """
-        return await run_shielded(self._loop(), self._on_cancellation)
+        return await run_shielded(self._manage(), self._on_cancellation)
+
+    async def _manage(self) -> str:
+        """Run the loop. If the workflow turns out to be behind the bucket, abandon it without a rollback."""
+        self._cluster.show()
+        self._cluster.events.start()
+        if self._state.behind and (result := await catch_up.adopt_again(self._cluster)):
+            return result
+        loop = asyncio.create_task(self._loop())
+        ignore_result(loop)
+        await workflow.wait_condition(lambda: loop.done() or self._state.behind is not None)
+        if self._state.behind:
+            _begin_new_run(await catch_up.make_next_state(self._cluster))
+        return loop.result()
 
     async def _loop(self) -> str:
         """Run operations and reconcile passes, one at a time, until the workflow has a result."""
-        self._cluster.show()
-        self._cluster.events.start()
         if self._state.record is None:
             result = await self._create.wait_for_request()
         else:
@@ -351,6 +421,13 @@ class Cluster:
         failure = f"refused: {explain_cancellation(self._state.cluster)}"
         self._cluster.log_operation("cancel", "the workflow", why, workflow.now(), failure)
         self._cluster.show()
+
+
+def _has_switched(progress: Progress) -> bool:
+    """True once a recovery has put its new master behind the load balancer."""
+    return any(
+        step.name == Stage.SWITCH_ENDPOINT and step.status is StepStatus.DONE for step in progress.steps
+    )
 
 
 def _is_new_run_due(cluster: ManagedCluster) -> bool:

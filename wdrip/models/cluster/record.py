@@ -1,9 +1,9 @@
 """A cluster's record: its entry in the bucket's index."""
 
 from datetime import datetime
-from typing import Annotated
+from typing import Annotated, Any
 
-from pydantic import AfterValidator, BaseModel, ConfigDict, Field, WrapSerializer
+from pydantic import AfterValidator, BaseModel, ConfigDict, Field, WrapSerializer, model_validator
 
 from wdrip import names
 from wdrip.models.base.stored import Stored, StoredEnum
@@ -14,7 +14,9 @@ from wdrip.models.change.rotation import Rotation
 from wdrip.models.change.template import Template, Transition, UntaggedSpecs
 from wdrip.models.change.way_back import WayBack
 from wdrip.models.cluster.reference import ClusterRef
+from wdrip.models.cluster.revision import Revision
 from wdrip.models.cluster.settings import SETTING_FIELDS
+from wdrip.models.config.backup_policy import with_default_tiers
 from wdrip.models.config.cluster import ClusterConfig, Network
 from wdrip.models.package import PackageEntry
 from wdrip.models.reconcile.pause import Pause
@@ -110,6 +112,8 @@ class ClusterKey(BaseModel):
     over. 0 means that the caller only reads, and ownership is not checked."""
     as_of: datetime | None = None
     """The latest `ClusterRecord.updated` that the caller knows; older records are stale. None: any."""
+    revision: Revision = Revision()
+    """The revision of the caller's copy of the record."""
 
     @property
     def any_copy(self) -> "ClusterKey":
@@ -125,6 +129,8 @@ class ClusterRecord(Stored):
     """Distinguishes clusters of the same name, and is part of every client token."""
     epoch: int = 1
     """The epoch of the workflow that manages the cluster."""
+    revision: Revision = Revision()
+    """The workflow's latest write. A pass that updates the list of machines leaves it unchanged."""
     provider: str
     region: str
     phase: Phase
@@ -164,6 +170,13 @@ class ClusterRecord(Stored):
     """None until the first change of `network.mode`."""
     rotation: Rotation | None = Field(default=None, exclude_if=lambda rotation: rotation is None)
     """None until the CAs and keys are rotated for the first time."""
+    format: int = 2
+    """Missing in the records of wdrip 0.6.0 and earlier, which are migrated when they are read."""
+
+    @model_validator(mode="before")
+    @classmethod
+    def _migrate(cls, stored: Any) -> Any:
+        return with_default_tiers(stored) if isinstance(stored, dict) and "format" not in stored else stored
 
     @property
     def stage_kind(self) -> StageKind | None:
@@ -244,8 +257,22 @@ class ClusterRecord(Stored):
     def key(self) -> ClusterKey:
         """The key with which activities read this record, or a newer one."""
         return ClusterKey(
-            name=self.name, uid=self.uid, provider=self.provider, epoch=self.epoch, as_of=self.updated
+            name=self.name,
+            uid=self.uid,
+            provider=self.provider,
+            epoch=self.epoch,
+            as_of=self.updated,
+            revision=self.revision,
         )
+
+    def includes(self, stored: "ClusterRecord") -> bool:
+        """True if the workflow that has this copy knows all that the bucket's record says."""
+        if stored.revision.number or self.revision.number:
+            return self.revision.includes(stored.revision)
+        # Neither has a revision, as in 0.6.0. Only the time and the content can tell.
+        by_passes = {"machines", "pause", "updated"}
+        is_same = stored.model_dump(exclude=by_passes) == self.model_dump(exclude=by_passes)
+        return is_same or stored.updated <= self.updated
 
     def pause_at(self, now: datetime) -> Pause | None:
         """Return the pause unless it has expired. Use it only for display: the workflow ends a pause."""
@@ -277,6 +304,15 @@ class ClusterRecord(Stored):
     def ref(self, bucket: str = "") -> ClusterRef:
         """Return a reference to this cluster. The record does not contain the name of its `bucket`."""
         return ClusterRef(uid=self.uid, provider=self.provider, region=self.region, bucket=bucket)
+
+
+class NewerRecord(BaseModel):
+    """What an activity has found in the bucket, if that is newer than its input."""
+
+    known: ClusterKey
+    """From the activity's input."""
+    stored: ClusterRecord | None
+    """Without the worker nodes; None if the cluster has been deleted."""
 
 
 class InfrastructureOutputs(BaseModel):

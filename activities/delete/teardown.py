@@ -12,6 +12,7 @@ from activities.store.index import is_own_entry, reject_former_owner, require_ow
 from activities.store.logs import remove_logs
 from activities.store.records import read_record
 from activities.store.transit import remove_abandoned_archives
+from activities.support import clock
 from activities.support.clients import ActivityGroup
 from activities.support.waiting import Pending, pause, wait_for
 from wdrip import names
@@ -19,6 +20,7 @@ from wdrip.clients.ecs import EcsClient, Instance
 from wdrip.clients.errors import ForbiddenError
 from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.cluster.record import ClusterRecord, Phase
+from wdrip.store.ended import mark_ended
 from wdrip.store.keys.secrets_lock import lock_secrets
 from wdrip.store.owners import remove_owners
 
@@ -187,5 +189,6 @@ class BucketObjects(ActivityGroup):
             bucket.delete(names.memory_key(record.name))
             for object_list in bucket.list(names.object_lists_prefix(record.name)):
                 bucket.delete(object_list.key)
+            mark_ended(bucket, record.uid, clock.now())
             remove_owners(bucket, record.uid)
             bucket.delete(names.cluster_key(record.name))

@@ -64,6 +64,7 @@ from activities.recovery.offers import RecoveryOffers
 from activities.recovery.old_machines import OldMachines, RecoveryPreflight
 from activities.recovery.workers import RecoveryWorkers
 from activities.rotation.steps import RotationSteps
+from activities.runtime.fence import BucketEntries, Entries, Fence
 from activities.runtime.interceptor import ActivityInterceptor
 from activities.sandbox.backups import SandboxBackups
 from activities.sandbox.drills import FullDrillStages
@@ -237,6 +238,7 @@ async def running_workers(
     grace: timedelta = GRACE,
     identity: str | None = None,
     workflow_runner: WorkflowRunner | None = None,
+    entries: Entries | None = None,
 ) -> AsyncIterator[None]:
     """Run one SDK worker for each task queue, with all of wdrip's workflows and these activities.
 
@@ -248,9 +250,11 @@ async def running_workers(
     identity: their name in Temporal; None for the client's.
     workflow_runner: None for no sandbox. Tests use the sandbox to find non-deterministic code; in production
     it would cost 60 ms and 0.7 MB for each cluster.
+    entries: what the `Fence` reads; None for the buckets of `clients`.
     """
+    entries = entries or (BucketEntries(clients) if clients else None)
     shared: dict[str, Any] = {
-        "interceptors": [ActivityInterceptor(clients)],
+        "interceptors": [ActivityInterceptor(clients), *([Fence(client, entries)] if entries else [])],
         "deployment_config": deployment_config(build) if build else None,
         "graceful_shutdown_timeout": grace,
         "identity": identity,

@@ -23,6 +23,7 @@ from wdrip.models.observation.addon import AddonHealth
 from wdrip.models.package import PackageEntry
 from wdrip.models.reconcile.decision import Act, QuorumLost, Wait
 from wdrip.models.reconcile.memory import Attempt
+from wdrip.models.recovery.last_changes import LastChanges
 from wdrip.models.recovery.plan import RecoverRequest, RecoveryPlan, Stage
 
 
@@ -191,6 +192,8 @@ class OfferTask(_Task):
     """The highest etcd revision that was ever observed."""
     only_while_lost: bool = False
     """True if a lost quorum is the only reason for the recovery."""
+    backup_failure: Text = ""
+    """Why the backup just before has failed; empty if it succeeded, or none was tried."""
 
 
 class SizesTask(_Task):
@@ -203,6 +206,8 @@ class SizesTask(_Task):
     in_place: bool
     masters: int
     """The number of masters to use if the bucket has no copy."""
+    is_current: bool = False
+    """True if the restored objects have the old masters' last changes, and so are newer than that copy."""
 
 
 class RecoverTask(_Task):
@@ -219,6 +224,8 @@ class RecoverTask(_Task):
     """The restored cluster's network, once its identity is staged. The record gets it after the recovery."""
     automatic: bool = Field(default=False, exclude_if=lambda automatic: not automatic)
     """True if the `quorumLoss` policy started the recovery, so no user has agreed to lose local volumes."""
+    last_changes: LastChanges | None = None
+    """What has been taken from the old masters so far."""
 
     @property
     def backup(self) -> BackupEntry:
@@ -227,7 +234,12 @@ class RecoverTask(_Task):
     @property
     def sizes(self) -> SizesTask:
         """The task that writes the desired sizes to the target cluster's MasterSet and NodePools."""
-        return SizesTask(cluster=self.cluster, in_place=self.plan.in_place, masters=self.plan.wanted_masters)
+        return SizesTask(
+            cluster=self.cluster,
+            in_place=self.plan.in_place,
+            masters=self.plan.wanted_masters,
+            is_current=bool(self.last_changes and self.last_changes.has_quorum),
+        )
 
 
 class UnfinishedStages(_Task):

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     "--from",
     "source",
     metavar="NAME",
-    help="Restore the backup of this other cluster; with --backup it may be a deleted cluster.",
+    help="Recover from this other cluster, which may be deleted; NAME itself means an earlier one.",
     shell_complete=complete_names,
 )
 @click.option(
@@ -50,7 +50,9 @@ if TYPE_CHECKING:
     show_default=True,
     help="Numbers of masters and workers: as last requested, or the backup's; surplus machines are deleted.",
 )
-@click.option("--yes", is_flag=True, help="Do not ask; if a backup does not restore, use the next good one.")
+@click.option(
+    "--yes", is_flag=True, help="Do not ask. An older or doubted state still waits for `wdrip approve`."
+)
 @click.option(
     "--allow-shared-resources",
     "allow_shared",
@@ -76,12 +78,6 @@ def command(
 
     Shows what would be lost, and asks first. Nothing old is destroyed before the new master is verified.
     """
-    if source == name and date is None:
-        raise InvalidInput(
-            "--from",
-            f"is {name} itself",
-            f"leave it out to recover {name} in place, or add --backup with a backup of an earlier {name}",
-        )
     if allow_shared and not source:
         raise InvalidInput("--allow-shared-resources", "applies only with --from", "leave it out")
     request = _build_request(source or "", date, sizes, yes, allow_shared).model_copy(update={"at": at})

@@ -1,6 +1,7 @@
 """Plans a recovery and offers it for approval, without changing the cluster."""
 
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 
@@ -9,6 +10,7 @@ from temporalio import activity
 from activities.api.session import cluster_api
 from activities.backup.shared_resources import sample_shared_resources
 from activities.backup.timeline import has_mixed_deltas
+from activities.machine.etcd_members import query_masters
 from activities.machine.local_data import read_workload, recall_mounts
 from activities.machine.lookup import list_by_tags, machines_in_service
 from activities.recovery.credentials import choose_credentials, read_source_secrets
@@ -18,7 +20,7 @@ from activities.store.packages import read_package_index
 from activities.store.records import find_backup_bucket, read_record
 from activities.support import clock
 from activities.support.clients import ActivityGroup, Clients
-from activities.support.parallel import run_parallel
+from activities.support.parallel import run_both, run_parallel
 from activities.tasks import OfferTask, PolicyApproval, PolicyApprovalTask
 from wdrip import names
 from wdrip.clients.errors import EtcdCheckError, ThrottledError
@@ -33,6 +35,7 @@ from wdrip.models.observation.workload import LocalVolume
 from wdrip.models.reconcile.decision import Wait
 from wdrip.models.recovery.plan import RecoverRequest, RecoveryPlan
 from wdrip.planning.facts.topology import instance_of
+from wdrip.planning.recovery import doubts
 from wdrip.planning.recovery.approval import decide_auto_approval
 from wdrip.planning.recovery.plan import (
     as_repeated,
@@ -79,8 +82,15 @@ class RecoveryOffers(ActivityGroup):
         if task.request.is_for_newest:
             restored = store.last_recovery(plan.backup.cluster_uid).restored
             if restored is not None and plan.backup.date <= restored.replaced_until:
+                unusable = store.index().of_cluster(plan.backup.cluster_uid).entries[0].date
                 store = BackupStore(store.bucket, restored.source)
                 plan = self._repeat_recovery(task, record, store, restored)
+                if unusable > restored.replaced_until:
+                    plan = plan.with_doubt(doubts.describe_unusable_backup(unusable))
+            elif plan.earlier:
+                restored = store.last_recovery(record.uid).restored
+                plan = plan.with_doubt(doubts.describe_recovered_before(plan, store.index(), restored))
+            plan = plan.with_doubt(self._describe_unsaved_data(task, record, plan))
         if not plan.in_place:
             self._require_transfer_target(record, plan.backup)
         current = read_stored_objects(self._clients, record)
@@ -111,6 +121,31 @@ class RecoveryOffers(ActivityGroup):
             ) from error
         return as_repeated(plan, is_backed_up=not task.request.source)
 
+    def _describe_unsaved_data(self, task: OfferTask, record: ClusterRecord, plan: RecoveryPlan) -> str:
+        """Return a doubt if the backup before the offer has failed, and the old masters have newer data."""
+        if not task.backup_failure:
+            return ""
+        ecs = self._clients.ecs(record.provider)
+
+        def api_responds() -> bool:
+            # Without a quorum, the request would only time out.
+            if not task.only_while_lost:
+                with suppress(WdripError), cluster_api(self._clients, record) as api:
+                    api.request_seconds = REACH_SECONDS
+                    api.check_health()
+                    return True
+            return False
+
+        try:
+            machines = machines_in_service(ecs, record)
+        except WdripError as error:
+            return doubts.describe_unasked_masters(str(error))
+        reports, responds = run_both(partial(query_masters, ecs, machines, at_once=True), api_responds)
+        doubt = doubts.describe_unsaved_data(
+            plan, task.backup_failure, reports.members, api_responds=responds
+        )
+        return doubt or doubts.describe_unasked_masters(reports.refused)
+
     def _choose_state(
         self, task: OfferTask, record: ClusterRecord, store: BackupStore, until: RestoredState | None = None
     ) -> RecoveryPlan:
@@ -135,9 +170,8 @@ class RecoveryOffers(ActivityGroup):
         if request.at and index.entries:
             # Leave out the backups whose snapshot is missing or has the wrong size.
             lost = {entry.date for entry in index.entries if entry.describe_mismatch(sizes.get(entry.path))}
-            # If the source cluster was deleted, only its backups still have its uid.
-            uid = uid or index.entries[0].cluster_uid
-            point = TimelineStore(bucket, source.name, uid, index.without(lost)).resolve_time(request.at, now)
+            timeline = TimelineStore(bucket, source.name, source.uid, index.without(lost))
+            point = timeline.resolve_time(request.at, now)
             require_usable_base(point, source, target, index, sizes)
         plan_from = partial(
             plan_recovery,
@@ -166,7 +200,8 @@ class RecoveryOffers(ActivityGroup):
                 other = find_point(earlier)
                 if other and other.revision > point.revision:
                     plan, point = plan_from(date=earlier.date), other
-        return with_deltas(plan.model_copy(update={"at": request.at}), point, now, task.last_revision)
+        plan = with_deltas(plan.model_copy(update={"at": request.at}), point, now, task.last_revision)
+        return plan.with_doubt(doubts.describe_newer_backup(plan, index) if request.is_for_newest else "")
 
     def _add_local_volumes(self, plan: RecoveryPlan, record: ClusterRecord) -> RecoveryPlan:
         """Return the plan with the local volumes that the recovery would delete with the old machines.

@@ -59,7 +59,7 @@ class OldMachines(ActivityGroup):
         _tag_former_roles(ecs, old, task.attempt_id)
         # Set the cluster's tags too: a machine that has lost them would be neither stopped nor deleted.
         ecs.tag_instances(ids, {**cluster_tags(record), names.TAG_ROLE: names.ROLE_RETIRED})
-        _stop_machines(ecs, record, ids)
+        stop_machines(ecs, record, ids)
         return tuple(ids)
 
     @stage_activity("take_old_back")
@@ -83,7 +83,7 @@ class OldMachines(ActivityGroup):
                 role = names.ROLE_WORKER if _lacks_tag_room(machine) else former
                 ecs.tag_instances([machine.instance_id], {names.TAG_ROLE: role})
         ids = [machine.instance_id for machine in retired]
-        _start_machines(ecs, record, ids)
+        start_machines(ecs, record, ids)
 
     @activity.defn(no_thread_cancel_exception=True)
     def retire_old_machines(self, task: RetireTask) -> None:
@@ -158,7 +158,7 @@ def _tag_former_roles(ecs: EcsClient, old: list[Instance], attempt_id: str) -> N
         ecs.tag_instances([instance_id for instance_id in roles if roles[instance_id] == role], tags)
 
 
-def _stop_machines(ecs: EcsClient, record: ClusterRecord, ids: list[str]) -> None:
+def stop_machines(ecs: EcsClient, record: ClusterRecord, ids: list[str]) -> None:
     def stop_remaining() -> bool | Pending:
         instances = ecs.instances(ids=ids, tags=cluster_tags(record))
         remaining = [machine for machine in instances if machine.status != "Stopped"]
@@ -171,7 +171,7 @@ def _stop_machines(ecs: EcsClient, record: ClusterRecord, ids: list[str]) -> Non
     wait_for("the old machines to be stopped", stop_remaining, _REMEDY)
 
 
-def _start_machines(ecs: EcsClient, record: ClusterRecord, ids: list[str]) -> None:
+def start_machines(ecs: EcsClient, record: ClusterRecord, ids: list[str]) -> None:
     """Start the machines and wait for them. If some fail, raise PermanentError once the others run."""
     failures: dict[str, str] = {}
 

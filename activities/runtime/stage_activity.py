@@ -11,6 +11,7 @@ from activities.support.clients import ActivityGroup, Clients
 from activities.tasks import NodeTask, RecoverTask
 from wdrip.models.backup.index import BackupEntry
 from wdrip.models.cluster.record import ClusterRecord, MachineRecord
+from wdrip.models.recovery.last_changes import LastChanges
 from wdrip.models.recovery.plan import RecoveryPlan
 
 
@@ -24,6 +25,7 @@ class StageCall:
     attempt_id: str
     machine: MachineRecord | None
     automatic: bool = False
+    last_changes: LastChanges | None = None
 
     @property
     def backup(self) -> BackupEntry:
@@ -41,7 +43,7 @@ class StageCall:
 def read_stage(clients: Clients, task: RecoverTask) -> StageCall:
     """Add the cluster's record to the task. Raises as `read_record` does."""
     record = task.plan.apply_settings(read_record(clients, task.cluster)).with_network(task.network)
-    return StageCall(record, task.plan, task.attempt_id, task.machine, task.automatic)
+    return StageCall(record, task.plan, task.attempt_id, task.machine, task.automatic, task.last_changes)
 
 
 Owner = TypeVar("Owner", bound=ActivityGroup)

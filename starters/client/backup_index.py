@@ -178,7 +178,7 @@ def _warn_of_problems(index: BackupIndex, record: ClusterRecord | None) -> None:
     if earlier:
         log(
             f"backups up to {earlier[0]} belong to an earlier cluster named {name}; to replace the current "
-            f"cluster with such a backup, use command:  [ wdrip recover -n {name} -f {name} --backup DATE ]"
+            f"cluster with its newest state, use command:  [ wdrip recover -n {name} -f {name} ]"
         )
     health = evaluate_backup_health(index.of_cluster(record.uid), record.config.backup, now, record.created)
     if not health.ok:

@@ -13,9 +13,15 @@ from starters.runtime.run import DONE
 from starters.view.documents import TABLES
 from starters.view.follow import follow
 from starters.view.offers import ask_approval, print_plan
-from wdrip.errors import InvalidInput
+from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.cluster.reference import ClusterRef
-from wdrip.models.recovery.plan import ApproveRequest, Offer, RecoverRequest, WithdrawRequest
+from wdrip.models.recovery.plan import (
+    ALLOW_SHARED_RESOURCES,
+    ApproveRequest,
+    Offer,
+    RecoverRequest,
+    WithdrawRequest,
+)
 
 
 async def run_recovery(
@@ -37,8 +43,14 @@ async def run_recovery(
     offer = offered.offer
     if offer is None:
         raise InvalidInput("--name", f"there is nothing to recover {name} from", "see `wdrip get -r backup`")
-    print_plan(offer.plan, output, approved=request.consented)
+    print_plan(offer.plan, output, approved=bool(offer.approved_by))
     warn_of_pause(record)
+    if request.consented and not offer.approved_by:
+        flag = f" {ALLOW_SHARED_RESOURCES}" if request.allow_shared_resources else ""
+        raise PermanentError(
+            "--yes covers only the state that was asked for, so the recovery has not begun; "
+            f"`wdrip approve -n {name}{flag}` shows the doubt again, and asks"
+        )
     if not request.consented and not ask:
         log(f"the recovery waits for approval:  [ wdrip approve {name} ]")
         return DONE

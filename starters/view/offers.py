@@ -15,6 +15,7 @@ from wdrip.models.recovery.plan import (
     Size,
     Sizes,
     SizesChoice,
+    Stage,
     format_same_recovery,
 )
 from wdrip.planning.recovery.plan import PODS_STOP, changes_version
@@ -34,6 +35,9 @@ def print_plan(plan: RecoveryPlan, output: str, *, approved: bool = False) -> No
         print(format_document("RecoveryPlan", document, output))
     if changes_version(plan):
         log(f"warning: {PODS_STOP}")
+    # The doubts come last, directly before the question.
+    for doubt in plan.doubts:
+        log(f"warning: {doubt}")
 
 
 def describe_plan(plan: RecoveryPlan, *, approved: bool = False) -> str:
@@ -42,11 +46,12 @@ def describe_plan(plan: RecoveryPlan, *, approved: bool = False) -> str:
     source = _source_name(plan)
     becomes, verb = ("becomes", "is") if approved else ("would become", "would be")
     subject = plan.target if plan.in_place else f"{plan.target} {becomes} a copy of {source}, and"
+    unless = ", unless an old master can still be read" if Stage.TAKE_LAST_CHANGES in plan.steps else ""
     lines = [
         f"{subject} {verb} recovered from backup {backup.date} of {source} "
         f"({backup.size} bytes, revision {backup.revision}, verified: {backup.quality})",
         *_describe_point(plan),
-        f"what is lost: {plan.loss}",
+        f"what is lost: {plan.loss}{unless}",
         *(f"local data that is deleted: {volume}" for volume in plan.local_volumes),
         # Why newer backups are not used.
         *plan.refused,
@@ -173,5 +178,5 @@ def _format_size(size: int | None) -> str:
 
 
 def ask_approval(offer: Offer, ref: ClusterRef) -> bool:
-    question = f"Recover {offer.plan.target} ({ref.describe()})?"
-    return confirm(question)
+    anyway = " anyway" if offer.plan.doubts else ""
+    return confirm(f"Recover {offer.plan.target} ({ref.describe()}){anyway}?")

@@ -30,7 +30,6 @@ def test_invalid_arguments_give_one_error_line(
 ) -> None:
     monkeypatch.setattr("sys.stdin", io.StringIO())
     for arguments, field, named in (
-        (["-f", "x", "--yes"], "--from", "x itself"),
         (["--backup", "yesterday", "--yes"], "--backup", "`yesterday`"),
         ([], "--yes", "no terminal"),
         (["--sizes", "small", "--yes"], "Invalid value for '--sizes'", "'now', 'backup'"),
@@ -63,6 +62,12 @@ def test_cluster_without_backups_is_reported(cluster: str, user: User, capsys: O
 def test_source_without_backups_is_bad_input(cluster: str, capsys: Output) -> None:
     assert recover.main(["-n", cluster, "-f", "nosuch", "--yes"]) == 2
     assert_invalid(error_line(capsys), "--from", "nosuch has no backups")
+
+
+def test_own_name_as_the_source_needs_an_earlier_cluster(cluster: str, user: User, capsys: Output) -> None:
+    user.world.store = [entry(NEWEST, name=cluster, cluster_uid=user.world.index[cluster].uid)]
+    assert recover.main(["-n", cluster, "-f", cluster, "--yes"]) == 2
+    assert_invalid(error_line(capsys), "--from", "no earlier cluster of that name")
 
 
 def test_nothing_to_approve(cluster: str, capsys: Output) -> None:
@@ -149,10 +154,26 @@ def test_recovery_that_fails_says_why_and_exits_1(cluster: str, user: User, caps
     assert line.endswith("everything is unchanged")
 
 
-def test_yes_falls_back_to_the_next_good_backup_and_reports_on_stderr(
-    cluster: str, user: User, capsys: Output
+@pytest.mark.parametrize("known", [True, False], ids=["known to be bad", "found to be bad"])
+def test_yes_does_not_cover_an_older_backup_and_the_doubt_precedes_the_question(
+    cluster: str, user: User, monkeypatch: pytest.MonkeyPatch, capsys: Output, known: bool
 ) -> None:
     user.world.bad_backups = {NEWEST}
+    if known:
+        user.world.store[0] = entry(NEWEST, Quality.BAD, name=cluster)
+    assert recover.main(["-n", cluster, "--yes"]) == 1
+    assert f"`wdrip approve -n {cluster}`" in error_line(capsys)
+    assert "set_old_aside" not in user.world.calls
+
+    answer(monkeypatch, "n\n")
+    assert approve.main(["-n", cluster]) == 0
+    doubt, question = capsys.readouterr().err.split(f"Recover {cluster} (")
+    assert f"warning: backup {NEWEST} has a newer state" in doubt
+    assert ") anyway?" in question
+    assert not restored(user, cluster)
+
+
+def test_with_json_the_progress_is_reported_on_stderr(cluster: str, user: User, capsys: Output) -> None:
     user.world.addon_health = AddonHealth(
         ok=False, reason="AdmissionBlocks", message="free it: kubectl patch"
     )
@@ -160,7 +181,7 @@ def test_yes_falls_back_to_the_next_good_backup_and_reports_on_stderr(
     assert recover.main(["-n", cluster, "--yes", "-o", "json"]) == 0
 
     shown = capsys.readouterr()
-    assert restored(user, cluster) == [f"{RECOVERED_FROM} {OLDER} of {cluster}"]
+    assert restored(user, cluster) == [f"{RECOVERED_FROM} {NEWEST} of {cluster}"]
     assert json.loads(shown.out)["kind"] == "RecoveryPlan", "stdout has nothing but the plan"
     assert "Restore" in shown.err, "the progress goes to stderr"
     assert "recover done, Running" in shown.err

@@ -100,6 +100,17 @@ def test_the_next_backup_is_approved_after_one_that_does_not_restore(user, clust
     assert_recovered(user, cluster, OLDER)
 
 
+def test_an_older_state_that_yes_does_not_cover_is_approved(user, cluster, capsys, monkeypatch):
+    user.world.store[0] = entry(NEWEST, Quality.BAD, name=cluster)
+    assert main(["recover", cluster, "--yes"]) == 1
+    assert not restored(user, cluster)
+    answer(monkeypatch, "y\n")
+
+    follow(capsys, "approve")
+
+    assert_recovered(user, cluster, OLDER)
+
+
 @pytest.mark.parametrize(("date", "problem"), [(OLDER, "is offered now, not"), (NEWEST, "another recovery")])
 def test_an_offer_that_replaced_the_shown_one_is_reviewed(
     user, stage, cluster, capsys, monkeypatch, date, problem
@@ -227,7 +238,7 @@ def test_a_backup_of_an_earlier_cluster_replaces_the_current_one(user, cluster, 
     store_backups(user, cluster, earlier)
     assert main(["get", "backups", cluster]) == 0
 
-    assert "to replace the current cluster" in follow(capsys, "recover", "--yes", DATE=OLDER)
+    assert "to replace the current cluster" in follow(capsys, "recover", "--yes")
 
     assert f"becomes a copy of the earlier {cluster}" in capsys.readouterr().out
     assert len(user.world.replaced) == 1, "the current state is backed up"

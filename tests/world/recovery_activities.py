@@ -29,6 +29,7 @@ from wdrip.models.reconcile.decision import Wait
 from wdrip.models.reconcile.memory import Memory
 from wdrip.models.recovery.plan import RecoveryPlan, RestoredEtcd
 from wdrip.planning.recovery.approval import decide_auto_approval, describe_quorum_return
+from wdrip.planning.recovery.doubts import describe_newer_backup
 from wdrip.planning.recovery.plan import RecoveryTarget, plan_recovery, resolve_source
 from wdrip.planning.recovery.sizes import compare_sizes, plan_sizes
 
@@ -60,7 +61,8 @@ class RecoveryActivities(BackupActivities):
             )
             now = self._world.kept_objects.get(task.cluster.name)
             sizes = compare_sizes(task.request.sizes, self._at_backup(), now, task.wanted_masters)
-            return plan.model_copy(update={"sizes": sizes})
+            plan = plan.with_doubt(describe_newer_backup(plan, index) if task.request.is_for_newest else "")
+            return plan.model_copy(update={"sizes": sizes, "newest": task.request.is_for_newest})
 
     @activity.defn(no_thread_cancel_exception=True)
     def judge_consent(self, task: PolicyApprovalTask) -> PolicyApproval:

@@ -5,7 +5,6 @@ from datetime import timedelta
 import pytest
 
 from activities.recovery.identity import RecoveryIdentity
-from starters.cli import main
 from tests.activities.recovery.backups import STAGED, task_of
 from tests.activities.recovery.offers import make_offer, make_offer_with
 from tests.activities.recovery.recoveries import NEWEST, OLD, OLDER
@@ -14,7 +13,6 @@ from tests.wdrip.backup_entries import moment
 from wdrip import names
 from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.backup.index import Quality
-from wdrip.models.recovery.plan import Stage
 
 OLDEST = "20211002-1004"
 
@@ -69,18 +67,3 @@ def test_another_backup_is_used_as_advised_if_a_file_of_the_newest_is_lost(recov
 
     assert STAGED in recovery.objects
     assert "after revision 100" in plan.loss
-
-
-def test_a_backup_of_an_earlier_cluster_is_offered_as_advised(recovery, capsys):
-    name = recovery.record.name
-    recovery.back_up(NEWEST)
-    recovery.back_up(OLDER, cluster_uid="uid-former")
-    assert main(["recover", name, "-f", name, "--yes"]) == 2
-    with pytest.raises(InvalidInput, match="itself") as refusal:
-        make_offer(recovery, name)
-
-    for message in (capsys.readouterr().err, refusal.value.remedy):
-        plan = make_offer_with(recovery, "-f", name, *find_option(message, "--backup", OLDER))
-
-        assert (plan.backup.cluster_uid, plan.earlier) == ("uid-former", True)
-        assert Stage.BACK_UP_TARGET in plan.steps, "the current state is not lost"

@@ -116,7 +116,7 @@ def test_deltas_of_a_version_that_the_target_cannot_read_are_not_replayed(recove
     recovery.back_up(NEWEST, of=recovery.old, history=HISTORY, revision=102, **upgrade)
     plan = make_offer(recovery, OLD)
     assert (plan.backup.date, plan.point) == (OLDER, None)
-    assert "the deltas are not used" in plan.refused[0]
+    assert "the deltas are not used" in plan.doubts[0]
 
 
 def test_a_load_balancer_that_is_newer_than_the_snapshot_is_not_shared_without_consent(recovery):
@@ -136,7 +136,7 @@ def test_the_offer_ends_before_a_damaged_delta(recovery, keys):
     recovery.objects[keys[1]] = b"truncated"
     plan = make_offer(recovery)
     assert plan.point.revision == 101
-    assert "102 to 102 is damaged" in plan.refused[0]
+    assert "102 to 102 is damaged" in plan.doubts[0]
     with pytest.raises(InvalidInput, match="nearest recoverable time"):
         make_offer(recovery, at=after(25))
 
@@ -158,7 +158,7 @@ def test_after_a_failed_replay_the_snapshot_is_offered_unless_a_time_was_chosen(
         restore(recovery, make_offer(recovery))
     plan = make_offer(recovery)
     assert (plan.backup.date, plan.point) == (OLDER, None)
-    assert "--at 2021-10-02T10:14:30Z" in plan.refused[0]
+    assert "--at 2021-10-02T10:14:30Z" in plan.doubts[0]
     restore(recovery, plan)
 
 
@@ -175,7 +175,7 @@ def test_a_failed_replay_is_tried_again_as_advised_with_every_change(recovery, k
     recovery.cloud.machines.failing = set()
     uploads.clear()
 
-    restore(recovery, make_offer_with(recovery, *find_option(make_offer(recovery).refused[0], "--at")))
+    restore(recovery, make_offer_with(recovery, *find_option(make_offer(recovery).doubts[0], "--at")))
 
     assert replayed_values(*uploads) == [b"edit 3"]
     assert list_backed_up(recovery) == before
@@ -201,9 +201,9 @@ def test_the_changes_before_an_upgrade_are_replayed_as_advised(recovery, uploads
     recovery.back_up(NEWEST, of=recovery.old, history=HISTORY, revision=103, **upgraded)
     before, default = list_backed_up(recovery), make_offer(recovery, OLD)
     assert default.point is None
-    assert "span an upgrade" in default.refused[0]
+    assert "span an upgrade" in default.doubts[0]
 
-    option = find_option(default.refused[0], "--at", after(25).isoformat())
+    option = find_option(default.doubts[0], "--at", after(25).isoformat())
     plan = make_offer_with(recovery, "-f", OLD, *option)
     restore(recovery, plan)
 
@@ -224,11 +224,11 @@ def test_doubted_deltas_are_replayed_only_on_request_until_a_drill_matches(recov
     default, chosen = make_offer(recovery), make_offer(recovery, at=after(15))
     assert chosen.point.revision == 101
     if next_drill == "match":
-        assert (default.point.revision, chosen.refused) == (103, ())
+        assert (default.point.revision, chosen.doubts) == (103, ())
     else:
         assert default.point is None
-        assert "the deltas are not used" in default.refused[0]
-        assert "may be wrong" in chosen.refused[0]
+        assert "the deltas are not used" in default.doubts[0]
+        assert "may be wrong" in chosen.doubts[0]
 
 
 def test_no_delta_is_offered_while_etcd_is_split(recovery, keys):
@@ -236,8 +236,8 @@ def test_no_delta_is_offered_while_etcd_is_split(recovery, keys):
     store_members(recovery, True, True, split=True)
     plan = make_offer(recovery)
     assert plan.point is None
-    assert "etcd is split" in plan.refused[0]
-    assert "may be mixed; `--at TIME` replays them anyway" in plan.refused[0]
+    assert "etcd is split" in plan.doubts[0]
+    assert "may be mixed; `--at TIME` replays them anyway" in plan.doubts[0]
     assert make_offer(recovery, at=after(15)).point.revision == 101
 
 
@@ -251,7 +251,7 @@ def test_deltas_that_cannot_be_listed_are_retried_and_then_left_out(recovery, ke
     environment = ActivityEnvironment()
     environment.info = dataclasses.replace(environment.info, attempt=deltas.OFFER_ATTEMPTS)
     plan = make_offer(dataclasses.replace(recovery, run=environment.run))
-    assert (plan.point, plan.refused) == (None, ("the deltas are not used: no response",))
+    assert (plan.point, plan.doubts) == (None, ("the deltas are not used: no response",))
 
 
 @pytest.mark.parametrize("outcome", ["match", "mismatch", "gap", "damaged", "unknown"])
@@ -303,7 +303,7 @@ def test_deltas_that_cannot_continue_a_survivors_snapshot_are_replayed_on_the_on
     key = secrets_of("c1").backup_key
     write_delta(recovery.cloud.oss, "c1", recovery.record.uid, key, events, lineage="next:103 first:101")
     plan = make_offer(recovery)
-    assert (plan.backup.date, plan.point.revision, plan.refused) == (OLDER, 103, ())
+    assert (plan.backup.date, plan.point.revision, plan.doubts) == (OLDER, 103, ())
 
 
 def test_a_fork_that_only_the_replay_finds_costs_none_of_the_deltas_before_it(recovery, monkeypatch):
@@ -345,4 +345,4 @@ def test_an_offer_warns_if_a_recorder_began_long_after_a_snapshot_without_deltas
         return head(key) and dataclasses.replace(head(key), modified=after(0))
 
     monkeypatch.setattr(bucket, "head", head_with_times)
-    assert ("went back to older data" in " ".join(make_offer(recovery).refused)) == warns
+    assert ("went back to older data" in " ".join(make_offer(recovery).doubts)) == warns

@@ -46,6 +46,7 @@ def test_the_damage_that_a_recovery_has_undone_is_not_offered_again(recovery, ch
     recover(recovery, **choice)
     assert offered(recovery, only_while_lost=True) == (OLDER, revision)
     assert "the last recovery" in make_offer(recovery).refused[0]
+    assert make_offer(recovery).doubts == ()
     assert offered(recovery, date=NEWEST) == (NEWEST, 103)
 
 
@@ -53,6 +54,7 @@ def test_only_a_good_backup_after_the_recovery_takes_its_place(recovery):
     recover(recovery, at=after(15))
     recovery.back_up(LATER, Quality.BAD, revision=5000)
     assert offered(recovery) == (OLDER, 101)
+    assert LATER in make_offer(recovery).doubts[0]
     recovery.back_up(LATER, revision=5000)
     assert offered(recovery) == (LATER, 5000)
 

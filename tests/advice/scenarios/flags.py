@@ -5,7 +5,7 @@ _RESTORE = "tests/starters/test_restore.py::test_"
 _CREATES = "tests/starters/test_create_advice.py::test_"
 _DELTAS = "tests/activities/recovery/test_deltas.py::test_"
 _BACKUPS = "tests/activities/recovery/test_backup_advice.py::test_"
-_EARLIER = _BACKUPS + "a_backup_of_an_earlier_cluster_is_offered_as_advised"
+_EARLIER = "tests/activities/recovery/test_earlier_cluster.py::test_"
 
 SCENARIOS: dict[tuple[str, str], tuple[int, list[str]]] = {
     ("activities/create/addons.py", "--keep-on-failure"): (
@@ -40,7 +40,6 @@ SCENARIOS: dict[tuple[str, str], tuple[int, list[str]]] = {
             "::test_rotated_backups_of_a_deleted_cluster_allow_a_rollback_only_by_force"
         ],
     ),
-    ("starters/recover.py", "--backup"): (1, [_EARLIER]),
     ("starters/view/offers.py", "--allow-shared-resources"): (
         1,
         [_FROM_RUNNING + "answer_at_the_terminal_is_not_enough"],
@@ -92,8 +91,12 @@ SCENARIOS: dict[tuple[str, str], tuple[int, list[str]]] = {
         [_RESTORE + "a_terminating_namespace_is_restored_into_another_as_advised"],
     ),
     ("wdrip/planning/recovery/plan.py", "--backup"): (
-        2,
-        [_EARLIER, _BACKUPS + "the_next_good_backup_before_a_bad_one_is_offered_as_advised"],
+        1,
+        [_BACKUPS + "the_next_good_backup_before_a_bad_one_is_offered_as_advised"],
+    ),
+    ("wdrip/planning/recovery/plan.py", "--at"): (
+        1,
+        [_EARLIER + "of_several_earlier_clusters_the_last_is_meant_and_a_time_selects_another"],
     ),
     ("wdrip/planning/worker_versions/features.py", "--force"): (
         1,

@@ -34,8 +34,11 @@ SCENARIOS: dict[tuple[str, str], tuple[int, list[str]]] = {
     ("starters/client/health.py", "wdrip approve"): (1, [_LOST_QUORUM]),
     ("starters/client/health.py", "wdrip backup"): (1, [_RECOVERY + "a_failed_full_drill_is_repeated"]),
     ("starters/shared/recovery.py", "wdrip approve"): (
-        1,
-        ["tests/starters/test_rollback.py::test_the_offered_recovery_is_approved_as_advised"],
+        2,
+        [
+            "tests/starters/test_rollback.py::test_the_offered_recovery_is_approved_as_advised",
+            _RECOVERY + "an_older_state_that_yes_does_not_cover_is_approved",
+        ],
     ),
     ("starters/view/offers.py", "kubectl replace"): (
         1,

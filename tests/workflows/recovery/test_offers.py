@@ -22,6 +22,7 @@ from tests.workflows.recovery.helpers import (
     until_recovery_ends,
     until_restoring,
 )
+from tests.world import recovery_activities
 from tests.world.stage import Stage
 from tests.world.world import Fault
 from wdrip.failures import BACKUP_REFUSED, PERMANENT
@@ -57,10 +58,10 @@ async def test_offer_only_takes_a_backup_and_waits_for_approval(stage: Stage) ->
 async def test_nothing_to_approve_and_nothing_to_recover_from_are_refused(stage: Stage) -> None:
     await running(stage)
     assert "approval" in await refusal_of(stage.approve(NEWEST), "name")
-    assert "itself" in await refusal_of(stage.recover(source=stage.name), "from")
     both = RecoverRequest(date=OLDER, at=datetime.now(UTC), **dict(await stage.ref()))
     assert "conflicts" in await refusal_of(stage.handle.execute_update("recover", both), "at")
     stage.world.store = []
+    assert "itself" in await refusal_of(stage.recover(source=stage.name), "from")
     error = await failure_of(stage.recover(consented=True))
     assert error.type == PERMANENT
     assert "no backups" in error.message
@@ -137,6 +138,13 @@ async def test_stale_offer_is_planned_again_before_approval(stage: Stage) -> Non
     assert await until_restoring(stage) == LATER
 
 
+async def test_approval_of_a_stale_offer_does_not_cover_a_doubt_that_is_new(stage: Stage) -> None:
+    await offered_days_ago(stage)
+    stage.world.store.append(entry(LATER, Quality.BAD, name=stage.name))
+    assert "changed" in await refusal_of(stage.approve(NEWEST), "offered")
+    assert LATER in (await offered(stage)).plan.doubts[0]
+
+
 async def test_approval_fails_if_the_offer_is_withdrawn_during_replanning(stage: Stage) -> None:
     old = await offered_days_ago(stage)
     stage.world.fail("offer_recovery", Fault.HANGS)
@@ -186,7 +194,21 @@ async def test_newer_backup_is_not_offered_in_place_of_a_chosen_older_one(stage:
     assert await offered(stage) is None
 
 
-async def test_approval_without_a_date_covers_the_fallback_backup(stage: Stage) -> None:
+async def test_consent_to_the_newest_state_does_not_cover_the_fallback_backup(stage: Stage) -> None:
+    stage.world.bad_backups = {NEWEST}
+    await recovering(stage, prepare(stage))
+
+    assert "wdrip approve" in (await until_recovery_ends(stage)).failure
+    offer = await offered(stage)
+    assert (offer.plan.backup.date, offer.approved_by) == (OLDER, "")
+    assert NEWEST in offer.plan.doubts[0]
+    assert "set_old_aside" not in stage.world.calls
+
+
+async def test_consent_covers_a_fallback_whose_deltas_reach_the_same_state(
+    stage: Stage, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(recovery_activities, "describe_newer_backup", lambda *_: "")
     stage.world.bad_backups = {NEWEST}
     await recovering(stage, prepare(stage))
 
@@ -194,11 +216,24 @@ async def test_approval_without_a_date_covers_the_fallback_backup(stage: Stage) 
     assert (await stage.progress()).failure == ""
 
 
+async def test_the_updates_own_consent_does_not_cover_a_doubt(stage: Stage) -> None:
+    await running(stage)
+    stage.world.store[0] = entry(NEWEST, Quality.BAD, name=stage.name)
+    offer = (await stage.recover(consented=True)).offer
+
+    assert (offer.approved_by, offer.request.consented) == ("", False)
+    assert (await stage.progress()).phase is Phase.RUNNING
+    await stage.approve(OLDER)
+    assert await until_restoring(stage) == OLDER
+
+
 async def test_no_backup_that_restores_leaves_everything_as_it_is(stage: Stage) -> None:
     state = prepare(stage)
     stage.world.bad_backups = {NEWEST, OLDER}
     machines = dict(stage.world.machines)
     await recovering(stage, state)
+    await until_recovery_ends(stage)
+    await stage.approve(OLDER)
     await stage.until_seen("both tried", lambda: stage.world.calls.count("prove_backup") == 2)
 
     assert "no backup of" in (await until_recovery_ends(stage)).failure

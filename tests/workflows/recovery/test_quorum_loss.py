@@ -128,6 +128,30 @@ def policy_approves(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(recovery_activities, "decide_auto_approval", once)
 
 
+async def test_policy_does_not_approve_an_older_backup_and_users_are_told_why(stage: Stage) -> None:
+    await running_by_policy(stage, masters=1)
+    stage.world.store[0] = entry(NEWEST, Quality.BAD, name=stage.name)
+    stage.world.cluster.fast_forward(600)
+    lose_masters(stage)
+
+    progress = await until_condition(stage, Reason.APPROVAL_NEEDED)
+    assert f"backup {NEWEST} has a newer state" in progress.waiting_for
+    assert "automatically in" not in progress.waiting_for
+
+
+async def test_wdrips_offer_is_planned_again_while_it_has_doubts(stage: Stage) -> None:
+    state = prepare(stage)
+    offer = make_offer(stage, RecoverRequest(requested_by="wdrip"), timedelta(minutes=11), True)
+    state.offer = offer.model_copy(update={"plan": offer.plan.with_doubt("the bucket did not answer")})
+    state.lost_since = offer.at
+    stage.world.cluster.fast_forward(600)
+    lose_masters(stage)
+    await start(stage, state)
+    await until_condition(stage, Reason.APPROVAL_NEEDED)
+
+    assert (await stage.handle.query(Cluster.offer)).offer.plan.doubts == ()
+
+
 async def test_failed_policy_check_neither_approves_nor_withdraws(stage: Stage) -> None:
     await running_by_policy(stage, masters=3)
     stage.world.fail("judge_consent", Fault.REFUSED)

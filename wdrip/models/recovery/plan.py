@@ -9,7 +9,7 @@ from wdrip.errors import InvalidInput
 from wdrip.models.backup.index import BackupEntry, Date
 from wdrip.models.backup.shared_resources import SharedResources
 from wdrip.models.backup.timeline import PointInTime, format_exact_time
-from wdrip.models.base.text import Text
+from wdrip.models.base.text import Text, truncate
 from wdrip.models.change.change import ChangeStage
 from wdrip.models.change.template import Template
 from wdrip.models.cluster.record import ClusterRecord
@@ -47,8 +47,12 @@ class Stage(StrEnum):
     PROVE_BACKUP = "prove-backup"
     """Test-restore the backup on the new master."""
     RESTORE_ETCD = "restore-etcd"
+    CATCH_UP = "catch-up"
+    """Copy the changes that the old masters have made since the planned state."""
     LOOK_AGAIN = "look-again"
     """Confirm that the quorum is still lost."""
+    TAKE_LAST_CHANGES = "take-last-changes"
+    """Stop the old API servers, and copy the changes that they made until then."""
     SET_OLD_ASIDE = "set-old-aside"
     """Stop the machines that are replaced."""
     START_CONTROL_PLANE = "start-control-plane"
@@ -148,6 +152,9 @@ class RecoveryPlan(_Model):
     refused: tuple[Text, ...] = ()
     """Why newer backups are not used: one message each for the newest, and one for all others. After a
     rotation, the last message says which CAs and keys are used."""
+    doubts: tuple[Text, ...] = ()
+    """Why this state is older than the one that was asked for, or may be wrong. Only a user who has been
+    shown them can approve the plan: neither `RecoverRequest.consented` nor the `quorumLoss` policy does."""
     loss: Text
     """Describes for the user which changes would be lost."""
     wanted_masters: int = Field(ge=1)
@@ -189,9 +196,25 @@ class RecoveryPlan(_Model):
         backup = self.backup.model_copy(update={"point": point.model_dump(mode="json")})  # type: ignore[model-update]
         return self.model_copy(update={"backup": backup})
 
+    def with_doubt(self, doubt: str) -> "RecoveryPlan":
+        """Return a copy of the plan with one more doubt; the plan itself if `doubt` is empty."""
+        return self.model_copy(update={"doubts": (*self.doubts, truncate(doubt))}) if doubt else self
+
+    def describe_risk(self) -> str:
+        """Summarize for a notification what an approval would accept: the first doubt, or else the loss."""
+        risk = f"is in doubt: {self.doubts[0]}" if self.doubts else f"would lose {self.loss}"
+        return f"a recovery from backup {self.backup.date} {risk}"
+
+    @property
+    def takes_last_changes(self) -> bool:
+        """True if the recovery also restores what the old masters change until they stop."""
+        return self.newest and self.in_place
+
     def describe_replay(self) -> str:
-        """Return `, with the changes until TIME` for a point-in-time recovery; otherwise empty."""
-        return f", with the changes until {self.point.time:%Y-%m-%d %H:%M:%S} UTC" if self.point else ""
+        """Return `, with the changes until TIME` if the recovery ends at the plan's point; else empty."""
+        if self.point is None or self.takes_last_changes:
+            return ""
+        return f", with the changes until {self.point.time:%Y-%m-%d %H:%M:%S} UTC"
 
     @property
     def shared_resources(self) -> SharedResources:
@@ -265,8 +288,8 @@ class RecoverRequest(_Model, ClusterRef):
     """Input of the `recover` update, which makes a recovery offer. The `approve` update starts it."""
 
     source: str = ""
-    """The cluster whose backup is restored; empty for a recovery in place. The cluster's own name, together
-    with `date`, selects a backup of an earlier cluster that had this name."""
+    """The cluster whose backup is restored; empty for a recovery in place. The cluster's own name selects an
+    earlier cluster that had this name."""
     date: Date | None = None
     """The backup's date; None for the newest state: a surviving etcd member's data, or else the newest good
     backup with its deltas."""
@@ -274,7 +297,7 @@ class RecoverRequest(_Model, ClusterRef):
     """The time whose state is recovered. It excludes `date`."""
     sizes: SizesChoice = SizesChoice.NOW
     consented: bool = False
-    """Approved in advance (`--yes`): start at once, with the first good backup that can be restored."""
+    """Approved in advance (`--yes`): start at once, unless the plan has doubts."""
     allow_shared_resources: bool = Field(False, exclude_if=lambda allowed: not allowed)
     """`consented` applies even if the source is still running; see `RecoveryPlan.check_sharing`."""
     requested_by: Text = ""
@@ -313,6 +336,8 @@ class Offer(_Model):
     """When it was planned."""
     approved_by: Text = ""
     """Empty until it is approved."""
+    backup_failure: Text = ""
+    """Why the backup just before the offer failed; empty if it did not."""
     change: str = Field("", exclude_if=lambda position: not position)
     """The `Change.position` of the cluster's last change when it was planned."""
 

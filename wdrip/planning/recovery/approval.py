@@ -60,8 +60,8 @@ def decide_auto_approval(
         message = ". ".join(filter(None, (reason, f"It would lose {plan.loss}", note, advice)))
         return Wait(message=message, until=until, reason_code=Reason.APPROVAL_NEEDED)
 
-    if policy.act_after_seconds is None:
-        return wait()
+    if plan.doubts or policy.act_after_seconds is None:
+        return wait(f"Warning: {plan.doubts[0]}. Only a user can accept that" if plan.doubts else "")
     if lost.silent:
         silent = f"Neither the API server nor Cloud Assistant of {', '.join(lost.silent)} answers"
         return wait(f"{silent}, so wdrip does not recover it automatically")

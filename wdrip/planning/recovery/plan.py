@@ -81,27 +81,47 @@ def resolve_source(
 ) -> RecoverySource:
     """Return the cluster whose backup is restored: the one that `--from` names, or else the target.
 
-    A name can be reused, so `--from` with `--backup` may select an earlier, deleted cluster of that name. The
-    result then has `earlier` set. Raises InvalidInput if `--from` selects the target itself.
+    A name can be reused, so `--from` may select an earlier, deleted cluster of that name. The result then has
+    `earlier` set. Raises InvalidInput if `--from` selects the target itself.
 
     uid: the uid of the cluster that now has the source's name; empty if unknown.
     """
     if not request.source:
         return RecoverySource(target.name, uid, key_id)
-    backup = index.find_entry(request.date) if request.date else None
     has_target_name = request.source == target.name
-    is_own_backup = request.date is None or (backup is not None and backup.cluster_uid == target.uid)
-    if has_target_name and is_own_backup:
+    backup = _find_identifying_backup(request, target, index, uid)
+    if has_target_name and (backup.cluster_uid == target.uid if backup else request.date is None):
+        cause = (
+            f"backup {backup.date} is its own" if backup else "no earlier cluster of that name has backups"
+        )
         raise InvalidInput(
             "--from",
-            f"is {target.name} itself",
-            f"leave it out to recover {target.name} in place, or add --backup with a backup of an earlier "
-            f"{target.name}",
+            f"is {target.name} itself, and {cause}",
+            f"leave it out to recover {target.name} in place",
         )
     if backup is None:
         return RecoverySource(request.source, uid, key_id, earlier=has_target_name)
     is_name_reused = has_target_name or (bool(uid) and backup.cluster_uid != uid)
     return RecoverySource(request.source, backup.cluster_uid, key_id, earlier=is_name_reused)
+
+
+def _find_identifying_backup(
+    request: RecoverRequest, target: ClusterKey, index: BackupIndex, uid: str
+) -> BackupEntry | None:
+    """Return a backup of the cluster that `--from` means, among all that have had this name.
+
+    That is the cluster that had the name at the requested time, or else the last one other than the target.
+    """
+    if request.date:
+        return index.find_entry(request.date)
+    others = [entry for entry in index.entries if entry.cluster_uid != target.uid]  # Newest first.
+    if request.at:
+        before = (entry for entry in others if entry.taken_at <= request.at)
+        return next(before, others[-1] if others else None)
+    if uid and uid != target.uid:
+        # A cluster has the name now. It is meant even if only its predecessors have backups.
+        others = [entry for entry in others if entry.cluster_uid == uid]
+    return next(iter(others), None)
 
 
 def plan_recovery(
@@ -125,6 +145,7 @@ def plan_recovery(
     Raises InvalidInput if the chosen backup is unusable, and PermanentError if all backups are. Both errors
     say why, and name a usable backup if there is one.
     """
+    namesakes = _describe_namesakes(source, index) if source.earlier and not date else ()
     if source.earlier:
         # Never fall back to a backup of the cluster that has the name now.
         index = index.of_cluster(source.uid)
@@ -146,7 +167,7 @@ def plan_recovery(
         earlier=source.earlier,
         backup=chosen,
         fallbacks=tuple(entry.date for entry in usable if entry.date < chosen.date)[:MAX_LISTED_BACKUPS],
-        refused=_describe_unused(skipped_newer, rejections),
+        refused=(*_describe_unused(skipped_newer, rejections), *namesakes),
         loss=describe_loss(chosen, now, last_revision if in_place else None),
         wanted_masters=target.masters,
         only_while_lost=only_while_lost,
@@ -300,8 +321,7 @@ def with_deltas(
     """Return the plan extended to replay deltas up to `point`, with an updated description of the loss."""
     if point is None:
         return plan
-    if point.warning:
-        plan = plan.model_copy(update={"refused": (point.warning, *plan.refused)})
+    plan = plan.with_doubt(point.warning)
     # There is nothing to add if no delta is replayed, and the user asked for no particular time.
     if point.revision == plan.backup.revision and plan.at is None:
         return plan
@@ -392,6 +412,15 @@ def _suggest_other_backup(date: str, usable: Sequence[BackupEntry]) -> str:
     return (
         f"the next good backup is {suggested.date} ({suggested.quality} verified): --backup {suggested.date}"
     )
+
+
+def _describe_namesakes(source: RecoverySource, index: BackupIndex) -> tuple[str, ...]:
+    """Say how to select a still earlier cluster of the source's name; nothing if none has backups."""
+    first = min((entry.date for entry in index.of_cluster(source.uid).entries), default="")
+    older = next((entry.date for entry in index.entries if entry.date < first), None)
+    if older is None:
+        return ()
+    return (f"backups up to {older} are of a still earlier {source.name}; `--at TIME` selects that cluster",)
 
 
 def _describe_unused(dates: Sequence[str], rejections: Mapping[str, str]) -> tuple[str, ...]:

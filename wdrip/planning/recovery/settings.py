@@ -106,6 +106,11 @@ def list_differences(
     current = dict(_list_settings(target))
     network = recovered_network(target, source)
     after_recovery = dict(_list_settings(settings.applied_to(target).with_network(network)))
+    if source.uid != target.uid:
+        # The target keeps its own backup policy, which may retain less than the source's did.
+        at_backup.update(_list_policy(source))
+        current.update(_list_policy(target))
+        after_recovery.update(_list_policy(target))
     return tuple(
         Difference(
             setting=name,
@@ -116,6 +121,15 @@ def list_differences(
         for name in sorted({*at_backup, *current})
         if at_backup.get(name) != current.get(name)
     )
+
+
+def _list_policy(record: ClusterRecord) -> Iterator[tuple[str, str]]:
+    """Yield each key of the backup policy that has a value, as its name in config.yaml and that value."""
+    for key, value in record.config.backup.model_dump(mode="json", exclude_none=True).items():
+        if isinstance(value, dict):
+            yield from ((f"backup.{key}.{name}", _format_value(inner)) for name, inner in value.items())
+        else:
+            yield f"backup.{key}", _format_value(value)
 
 
 def _merge_setups(target: ClusterRecord, source: ClusterRecord) -> NodeSetup | None:

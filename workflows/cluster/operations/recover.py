@@ -50,12 +50,6 @@ class RecoverOperation(LongOperation[RecoverRequest, OfferResponse]):
         validators.require_running(self.cluster)
         if request.at and request.date:
             raise invalid_request("at", "conflicts with date", "leave one of them out")
-        if request.source == self.cluster.name and request.date is None:
-            raise invalid_request(
-                "from",
-                f"is {request.source} itself",
-                "omit --from to recover in place, or name a backup of an earlier cluster of that name",
-            )
         validators.require_replaceable(self.cluster, request)
 
     async def accept(self, request: RecoverRequest) -> OfferResponse:

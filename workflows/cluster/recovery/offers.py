@@ -27,8 +27,8 @@ from workflows.common.run_activity import ActivityMethod, Argument, Result, run_
 OFFER_INTERVAL = timedelta(minutes=10)
 """An offer is stale after this time. It is also the pause between the offers that wdrip makes by itself."""
 PLAN_DEADLINE = timedelta(minutes=1)
-_PLAN_AT_DEADLINE = timedelta(minutes=3)
-"""For a chosen time, all of whose deltas are verified first."""
+_LONG_PLAN_DEADLINE = timedelta(minutes=3)
+"""For a chosen time, all of whose deltas are verified first, and for asking masters that may hang."""
 _BACKUP_DEADLINE = timedelta(minutes=2)
 """Short, because a cluster that has lost its quorum may never answer."""
 
@@ -70,13 +70,12 @@ class Offers:
         Raises ActivityError if there is nothing to recover from. Raises ApplicationError if another recovery
         was approved meanwhile, if `replaces` is no longer offered, or if shared resources were not allowed.
         """
-        notes: tuple[str, ...] = ()
+        failure = ""
         if not request.source:
             # Back up even if the user names an older backup, in case that is the wrong one.
-            notes = await self._back_up_current_state()
-            is_newest = request.date is None and request.at is None
-            only_while_lost = only_while_lost or (is_newest and self._is_quorum_lost())
-        offer = await self._plan(request, only_while_lost=only_while_lost)
+            failure = await self._back_up_current_state()
+            only_while_lost = only_while_lost or (request.is_for_newest and self._is_quorum_lost())
+        offer = await self._plan(request, failure, only_while_lost=only_while_lost)
         if self._state.progress.phase is Phase.RECOVERING:
             raise invalid_request("name", f"cluster {self._cluster.name} is Recovering", "see `wdrip watch`")
         if replaces is not None:
@@ -84,6 +83,7 @@ class Offers:
         if request.consented:
             reject_if(offer.plan.check_sharing(allowed=request.allow_shared_resources))
         self._publish(offer)
+        notes = (f"no backup could be taken of etcd's current data: {failure}",) if failure else ()
         return OfferResponse(offer=self._state.offer, notes=notes)
 
     async def approve(self, request: ApproveRequest) -> None:
@@ -112,40 +112,29 @@ class Offers:
     async def offer_next_backup(self, failed: Offer) -> str:
         """Offer the next good backup after a failed restore, and return a message for the user.
 
-        An older backup loses more data, so the user's consent (--yes) approves the new offer only if the user
-        had named no backup.
+        Consent in advance (--yes) approves the new offer only if its deltas still reach the requested state.
         """
-        user_named_backup = failed.request.date is not None
-        date = None  # The newest good backup.
-        if user_named_backup:
+        request, doubt = failed.request, ""
+        if request.date is not None:
             # The user wants data that is at least that old. `fallbacks` lists the older good backups.
-            date = next(iter(failed.plan.fallbacks), failed.request.date)
-        consented = failed.request.consented and not user_named_backup
-        request = failed.request.model_copy(update={"date": date, "consented": consented})
+            doubt = f"backup {request.date} was asked for, but it does not restore"
+            request = request.model_copy(update={"date": next(iter(failed.plan.fallbacks), request.date)})
         try:
-            offer = await self._plan(request, only_while_lost=failed.plan.only_while_lost)
+            offer = await self._plan(
+                request, failed.backup_failure, only_while_lost=failed.plan.only_while_lost
+            )
         except FailureError as error:
             return describe_failure(error)
-        # Ask again if this backup would share load balancers or volumes with its running source cluster.
-        sharing_error = offer.plan.check_sharing(allowed=request.allow_shared_resources)
-        if sharing_error:
-            offer = offer.model_copy(update={"request": request.model_copy(update={"consented": False})})
-        self._publish(offer)
-        return self._describe_next_offer(failed, offer)
-
-    def _describe_next_offer(self, failed: Offer, offer: Offer) -> str:
-        """Say which backup replaces the one that failed, and how to approve it if that is still needed."""
-        if self.is_approved and failed.plan.point:
-            return f"backup {offer.plan.backup.date} is used instead, which loses {offer.plan.loss}"
+        self._publish(offer.model_copy(update={"plan": offer.plan.with_doubt(doubt)}))
         if self.is_approved:
-            return "the next good backup is used instead"
+            return f"backup {offer.plan.backup.date} is used instead, which loses {offer.plan.loss}"
         flag = f" {ALLOW_SHARED_RESOURCES}" if offer.plan.check_sharing(allowed=False) else ""
         return (
             f"backup {offer.plan.backup.date} is offered instead; "
             f"`wdrip approve -n {self._cluster.name}{flag}` shows what it loses, and asks"
         )
 
-    async def _plan(self, request: RecoverRequest, *, only_while_lost: bool) -> Offer:
+    async def _plan(self, request: RecoverRequest, backup_failure: str, *, only_while_lost: bool) -> Offer:
         if self._cluster.record.change is not None:
             # The plan must see the change's latest stage.
             await self._cluster.try_save_record()
@@ -156,17 +145,27 @@ class Offers:
             wanted_masters=self._cluster.desired_masters,
             last_revision=observed.last_revision if observed else None,
             only_while_lost=only_while_lost,
+            backup_failure=backup_failure,
         )
         summary = f"Plan a recovery of {self._cluster.name}"
-        deadline = _PLAN_AT_DEADLINE if request.at else PLAN_DEADLINE
+        deadline = _LONG_PLAN_DEADLINE if request.at or backup_failure else PLAN_DEADLINE
         plan = await self._run_with_record(RecoveryOffers.offer_recovery, task, summary, deadline)
-        return Offer(request=request, plan=plan, at=workflow.now(), change=position)
+        return Offer(
+            request=request, plan=plan, at=workflow.now(), backup_failure=backup_failure, change=position
+        )
 
     def _publish(self, offer: Offer) -> None:
-        """Make this the current offer, and approve it if the request was already confirmed (--yes)."""
-        self._state.offer = offer
-        if offer.request.consented:
-            self.mark_approved(offer, offer.request.requested_by or "--yes")
+        """Make this the current offer, and approve it if consent in advance (--yes) covers its plan."""
+        request, plan = offer.request, offer.plan
+        if request.consented and not (
+            plan.doubts or plan.check_sharing(allowed=request.allow_shared_resources)
+        ):
+            self.mark_approved(offer, request.requested_by or "--yes")
+            return
+        # The consent is used up. It must not approve a plan that replaces this one later.
+        self._state.offer = offer.model_copy(
+            update={"request": request.model_copy(update={"consented": False})}
+        )
 
     async def _refresh(self, shown: Offer) -> Offer:
         """Plan a stale offer again. An approval covers only what was shown, so a changed plan is rejected."""
@@ -184,7 +183,8 @@ class Offers:
             # Use the shown plan: a slow bucket must not block a recovery. Each stage checks what it needs.
             self._require_still_offered(shown)
             return shown
-        if fresh is None or not fresh.plan.is_equivalent_to(shown.plan):
+        has_new_doubt = fresh is not None and not set(fresh.plan.doubts) <= set(shown.plan.doubts)
+        if fresh is None or has_new_doubt or not fresh.plan.is_equivalent_to(shown.plan):
             raise invalid_request(
                 "offered",
                 "the plan has changed since the recovery was offered",
@@ -204,8 +204,8 @@ class Offers:
         last_seen = self._state.reconcile.looked
         return self._state.lost_since is not None or (last_seen is not None and not last_seen.quorum)
 
-    async def _back_up_current_state(self) -> tuple[str, ...]:
-        """Try to back up a surviving etcd member. Return a note for the user if that fails."""
+    async def _back_up_current_state(self) -> str:
+        """Try to back up a surviving etcd member. Return why that failed; empty if it succeeded."""
         task = BackupTask(
             cluster=self._cluster.record.key,
             reason="before a recovery",
@@ -216,8 +216,8 @@ class Offers:
         try:
             await self._run_with_record(Backups.take_backup, task, summary, _BACKUP_DEADLINE)
         except FailureError as error:
-            return (f"no backup could be taken of etcd's current data: {describe_failure(error)}",)
-        return ()
+            return describe_failure(error)
+        return ""
 
     async def _run_with_record(
         self, method: ActivityMethod[Argument, Result], task: Argument, summary: str, deadline: timedelta

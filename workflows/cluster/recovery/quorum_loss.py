@@ -101,13 +101,20 @@ class QuorumLossHandler:
             self._state.offer = None
 
     async def _ensure_offer(self) -> None:
-        """Offer a recovery, unless one is already offered or it is too early for the next attempt."""
-        now, earliest = workflow.now(), self._offers.next_automatic_offer
-        if self._state.offer is not None or (earliest is not None and now < earliest):
+        """Offer a recovery, unless one is already offered or it is too early for the next attempt.
+
+        wdrip's own offer is planned again if it has doubts. Their cause may pass, as an outage of OSS does.
+        """
+        now, earliest, offer = workflow.now(), self._offers.next_automatic_offer, self._state.offer
+        if offer is not None:
+            is_own = offer.request == _AUTOMATIC_REQUEST and not offer.approved_by
+            if not (is_own and offer.plan.doubts and is_stale(offer)):
+                return
+        if earliest is not None and now < earliest:
             return
         self._offers.next_automatic_offer = now + OFFER_INTERVAL
         try:
-            await self._offers.make_offer(_AUTOMATIC_REQUEST, only_while_lost=True)
+            await self._offers.make_offer(_AUTOMATIC_REQUEST, only_while_lost=True, replaces=offer)
         except FailureError as error:
             self._offer_failure = describe_failure(error)
 

@@ -38,6 +38,14 @@ def test_a_policy_waits_and_then_acts() -> None:
     assert isinstance(decide_auto_approval(TEN_MINUTES, LOST, SINCE, PLAN, after(10)), AutoApproval)
 
 
+def test_a_policy_never_approves_a_state_that_is_in_doubt() -> None:
+    plan = PLAN.with_doubt("the deltas are not used")
+    held = decide_auto_approval(TEN_MINUTES, LOST, SINCE, plan, after(60 * 24))
+    assert isinstance(held, Wait)
+    assert (held.until, held.reason_code) == (None, "ApprovalNeeded")
+    assert "the deltas are not used" in held.message
+
+
 def test_a_policy_does_not_act_twice_a_day() -> None:
     last = after(-60 * 23)
     assert isinstance(

@@ -317,9 +317,9 @@ def test_earlier_clusters_backup_without_from_is_rejected_with_the_fix() -> None
 
 @pytest.mark.parametrize("date", [None, NEWEST])
 def test_own_name_as_source_means_only_an_earlier_cluster(date: str | None) -> None:
-    request = RecoverRequest(source=CLUSTER, date=date)
+    request, index = RecoverRequest(source=CLUSTER, date=date), with_earlier()
     with pytest.raises(InvalidInput, match=f"--from: is {CLUSTER} itself"):
-        resolve_source(request, HERE, with_earlier(), "uid", "")
+        resolve_source(request, HERE, index if date else index.of_cluster("uid"), "uid", "")
 
 
 def test_date_decides_which_source_cluster_is_meant() -> None:

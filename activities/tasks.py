@@ -7,7 +7,7 @@ still small, and newer than the index.
 
 from pydantic import AwareDatetime, BaseModel, ConfigDict, Field
 
-from wdrip.models.backup.index import BackupEntry
+from wdrip.models.backup.index import BackupEntry, BackupPurpose
 from wdrip.models.base.text import Text
 from wdrip.models.change.change import ChangeStage
 from wdrip.models.change.rotation import Rotation
@@ -172,6 +172,8 @@ class BackupTask(_Task):
     from_survivor: bool = False
     """Used before a recovery. Without a quorum, back up the reachable member with the highest revision, if
     that is above the latest good backup's. Retention spares such a backup for a while."""
+    purpose: BackupPurpose | None = None
+    """None: an operation's if `from_survivor` is set or a change is in its stage BackUp; else routine."""
 
 
 class CopyTask(_Task):

@@ -2,6 +2,8 @@
 
 from contextlib import nullcontext
 
+from temporalio import activity
+
 from activities.reconcile.status import StatusTask
 from activities.store.memory import LoadedMemory
 from activities.store.records import require_owner
@@ -21,6 +23,8 @@ class SimulatedEntries:
         self._world = world
 
     def read(self, cluster: ClusterKey):
+        if activity.info().activity_type in self._world.without_bucket:
+            raise PermanentError("the bucket refuses the request")
         found = self._world.index.get(cluster.name)
         return nullcontext(found if found and found.uid == cluster.uid else None)
 

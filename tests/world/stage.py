@@ -11,6 +11,7 @@ from temporalio.client import Client, WithStartWorkflowOperation, WorkflowHandle
 from temporalio.common import WorkflowIDConflictPolicy
 from temporalio.service import RPCError
 
+from tests.world.access import SimulatedEntries
 from tests.world.activities import SimulatedActivities
 from tests.world.examples import example_config
 from tests.world.existing import add_running_cluster
@@ -65,6 +66,7 @@ class Stage:
             grace=grace,
             identity=build or None,
             workflow_runner=sandbox(),
+            entries=SimulatedEntries(self.world),
         )
 
     def request(self, region: str = "cn-hangzhou", keep_on_failure: bool = False) -> CreateRequest:

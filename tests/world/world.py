@@ -69,6 +69,8 @@ class World:
     """Uid of a cluster to its latest owner."""
     deleted: set[str] = field(default_factory=set)
     """The uids that the bucket marks as deleted."""
+    without_bucket: set[str] = field(default_factory=set)
+    """The activities for which the fence cannot read the bucket."""
     installation: str = "default at temporal.test:7233"
     """Where the workflows run."""
     kept_objects: dict[str, StoredObjects] = field(default_factory=dict)

@@ -109,11 +109,14 @@ async def adopt_again(cluster: ManagedCluster) -> str | None:
         await ownership.unschedule_backups(cluster)
         state.reach(Phase.DELETED)
         result = f"cluster {cluster.name} is deleted"
-        cluster.log_operation("adopt", "nothing", _WHY, started, note=f"{result}, and stays so")
+        cluster.log_operation("continue", "the workflow", _WHY, started, f"{result}, so its workflow ends")
         # The history may have been deleted with the cluster, so only notify.
         state.events.unstored = []
         return await _end(cluster, result)
 
+    # By default, receivers are only notified of the operations that fail.
+    dropped = "its operations and pending requests are dropped, and the bucket's record applies"
+    cluster.log_operation("continue", "the workflow", _WHY, started, dropped)
     # With this run's id, the owner is a new one, and so gets a new epoch.
     task = OwnershipTask(cluster=cluster.record.key, run=workflow.info().run_id)
     try:
@@ -130,8 +133,7 @@ async def adopt_again(cluster: ManagedCluster) -> str | None:
         return await _end(cluster, result)
     state.behind, state.caught_up = None, workflow.now()
     ownership.begin_managing(cluster, cluster.record)
-    note = "the bucket's record applies; operations and requests that only Temporal knew are not resumed"
-    cluster.log_operation("adopt", "the cluster", _WHY, started, note=note)
+    cluster.log_operation("adopt", "the cluster", _WHY, started)
     return None
 
 

@@ -139,7 +139,7 @@ class EventPublisher:
             kind=EventKind.APPROVAL_NEEDED,
             reason=Reason.QUORUM_LOST,
             message=lost.message,
-            detail=f"a recovery from backup {offer.plan.backup.date} would lose {offer.plan.loss}",
+            detail=offer.plan.describe_risk(),
             until=decision.until if decision.reason_code == Reason.APPROVAL_NEEDED else None,
             urgent=True,
         )

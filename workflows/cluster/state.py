@@ -183,7 +183,7 @@ class ReconcileState(BaseModel):
 class MachinesToRetire(BaseModel):
     """The machines that a recovery stopped. They are deleted once the cluster is complete and backed up."""
 
-    model_config = ConfigDict(extra="forbid", frozen=True)
+    model_config = ConfigDict(extra="ignore", frozen=True)
 
     attempt_id: str
     instance_ids: tuple[str, ...]

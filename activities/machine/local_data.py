@@ -2,19 +2,24 @@
 
 from collections.abc import Iterable, Mapping, Sequence
 
+from activities.api.session import cluster_api
 from activities.machine.drain import read_pods
 from activities.store.memory import read_memory
 from activities.support.clients import Clients
 from wdrip import names
-from wdrip.clients.kubernetes.api import ClusterApi
+from wdrip.clients.kubernetes.api import REACH_SECONDS, ClusterApi
 from wdrip.clients.kubernetes.objects.fields import Json, get_map
 from wdrip.clients.kubernetes.objects.nodes import attachable_volumes, node_capacity
 from wdrip.clients.kubernetes.objects.pods import pod_state
 from wdrip.clients.kubernetes.objects.volumes import volume_states, with_volumes
 from wdrip.errors import WdripError
-from wdrip.models.cluster.record import ClusterKey
-from wdrip.models.observation.workload import NodeData, Workload
-from wdrip.planning.workloads.volumes import VolumeLocations
+from wdrip.models.cluster.record import ClusterKey, ClusterRecord
+from wdrip.models.observation.workload import LocalVolume, NodeData, Workload
+from wdrip.models.reconcile.memory import Memory
+from wdrip.planning.facts.topology import instance_of
+from wdrip.planning.workloads.host_paths import find_directories
+from wdrip.planning.workloads.scheduling import group_by_node
+from wdrip.planning.workloads.volumes import VolumeLocations, unreadable_data
 
 
 def read_workload(api: ClusterApi) -> Workload:
@@ -41,38 +46,63 @@ def locate_volumes(api: ClusterApi) -> VolumeLocations | None:
     return VolumeLocations(nodes, volume_states(volumes, api.list_claims()))
 
 
-def recall_mounts(clients: Clients, cluster: ClusterKey) -> Mapping[str, Sequence[str]]:
-    """Return `Memory.mounted_claims`, or nothing if the memory cannot be read.
+def recall_mounts(clients: Clients, cluster: ClusterKey) -> Mapping[str, Sequence[LocalVolume]]:
+    """Return `Memory.local_data`, or nothing if the memory cannot be read.
 
-    That must not block a removal: the pass that decided on it has already taken these claims into account.
+    That must not block a removal: the pass that decided on it has already taken this data into account.
     """
     try:
-        return read_memory(clients, cluster).memory.mounted_claims
+        return read_memory(clients, cluster).memory.local_data
     except WdripError:
         return {}
 
 
-def read_node_data(api: ClusterApi, node: str, mounted_before: Iterable[str] = ()) -> NodeData:
-    """Read one Node's local volumes, bypassing caches. If a read fails, `NodeData.unknown` has the error.
+def read_node_data(api: ClusterApi, node: str, remembered: Sequence[LocalVolume] = ()) -> NodeData:
+    """Read one Node's local data, bypassing caches. If a read fails, `NodeData.unknown` has the error.
 
-    mounted_before: the Node's entry in `recall_mounts`.
+    The Node need not exist. remembered: its entry in `recall_mounts`.
     """
     try:
-        locations = locate_volumes(api)
-        if not locations:
-            return NodeData()
-        return locations.find_data(node, [pod_state(pod) for pod in api.list_pods(node)], mounted_before)
+        locations = locate_volumes(api) or VolumeLocations((), ())
+        return locations.find_data(node, [pod_state(pod) for pod in api.list_pods(node)], remembered)
     except WdripError as error:
-        return NodeData(unknown=str(error))
+        return unreadable_data(error, remembered)
+
+
+def read_cluster_data(clients: Clients, record: ClusterRecord, nodes: Iterable[str]) -> dict[str, NodeData]:
+    """Read the local data of many machines with a few lists, by Node name. The Nodes need not exist.
+
+    If the cluster cannot be read, each machine has what was last seen on it. Raises no error of a client.
+    """
+    try:
+        memory = read_memory(clients, record.key).memory
+    except WdripError:
+        memory = Memory()
+    try:
+        with cluster_api(clients, record) as api:
+            api.check_health()
+            api.request_seconds = 2 * REACH_SECONDS
+            locations = locate_volumes(api) or VolumeLocations((), ())
+            pods = group_by_node(map(pod_state, api.list_pods()))
+    except WdripError:
+        never_joined = memory.machines.keys() - memory.joined
+        return {
+            node: NodeData() if instance_of(node) in never_joined else memory.recall_data(node)
+            for node in nodes
+        }
+    remembered = memory.local_data
+    return {node: locations.find_data(node, pods.get(node, ()), remembered.get(node, ())) for node in nodes}
 
 
 def list_pods_with_data(api: ClusterApi, node: str) -> list[str]:
-    """Return the Node's pods that use a local volume, or all pods with a claim if volumes cannot be read."""
+    """Return the Node's pods that have local data. If the volumes cannot be read, any claim may be local."""
     data = read_node_data(api, node)
     if not data.unknown:
         return [pod for volume in data.volumes for pod in volume.pods]
     pods = read_pods(api, node)
-    return [] if isinstance(pods, str) else [pod.full_name for pod in pods if pod.claims]
+    if isinstance(pods, str):
+        return []
+    return [pod.full_name for pod in pods if pod.claims or find_directories([pod], ())]
 
 
 def _pool_of(node: Json) -> str:

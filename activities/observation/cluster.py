@@ -79,10 +79,10 @@ def observe(clients: Clients, record: ClusterRecord, memory: Memory) -> Observed
 
     Raises TemporaryError only if ECS does not list the machines: nothing can be decided without them.
     """
-    mounts = Mounts(memory.mounted_claims)
+    mounts = Mounts(memory.local_data)
     with report_pods(mounts.note_listed):
         observed = _observe(clients, record, memory, mounts)
-    return with_mounts(clients, record, observed, mounts)
+    return with_mounts(clients, record, memory, observed, mounts)
 
 
 def _observe(clients: Clients, record: ClusterRecord, memory: Memory, mounts: Mounts) -> Observed:
@@ -143,7 +143,7 @@ def _observe(clients: Clients, record: ClusterRecord, memory: Memory, mounts: Mo
         dependents=observe_dependents(clients, record, memory, at) if view and not is_slow else None,
         stack_failed=find_incomplete_update(stack) if stack else "",
     )
-    observation = with_held_data(clients, record, with_retired(observation, looked_up.retired))
+    observation = with_held_data(clients, record, memory, with_retired(observation, looked_up.retired))
     if record.config.network.is_ours:
         observation = with_network_check(ecs, memory.network_check, observation)
     pools, workload = (

@@ -1,73 +1,155 @@
-"""Noting where pods mount claims. Once the pod is gone, nothing else shows where a hostPath volume has data.
+"""Noting what pods mount on each Node. Once a pod is gone, nothing else shows where its hostPath has data.
 
-Every list of pods that an observation makes is noted here, whatever it was made for.
+Every list of pods that an observation makes is noted here, whatever it was made for. In addition, a survey
+lists the names of all pods, and reads the pods of the Nodes on which these names have changed.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
+from datetime import datetime, timedelta
+from hashlib import sha256
+from time import monotonic
 
 from activities.api.session import cluster_api
 from activities.machine.local_data import locate_volumes
 from activities.support.clients import Clients
-from wdrip.clients.kubernetes.api import REACH_SECONDS
+from wdrip.clients.kubernetes.api import REACH_SECONDS, ClusterApi
 from wdrip.clients.kubernetes.objects.fields import Json, get_list, get_map
+from wdrip.clients.kubernetes.objects.pods import find_host_paths, pod_state
+from wdrip.clients.kubernetes.stream import reject_malformed
 from wdrip.errors import WdripError
 from wdrip.models.cluster.record import ClusterRecord
-from wdrip.models.observation.cluster import ApiRead, Observed
-from wdrip.models.observation.workload import PodState
+from wdrip.models.observation.cluster import ApiRead, NodeState, Observed
+from wdrip.models.observation.workload import LocalVolume, PodState
+from wdrip.models.reconcile.memory import Memory
+from wdrip.models.reconcile.survey import Survey
+from wdrip.planning.facts.local_data import note_pods
+from wdrip.planning.workloads.host_paths import may_have_data
 from wdrip.planning.workloads.volumes import VolumeLocations
+
+MAX_SURVEYED = 50
+MAX_SECONDS = 3
+"""The limits for reading the pods of changed Nodes. The next survey continues with the remaining ones."""
+
+SURVEY_EVERY = timedelta(minutes=4)
+"""For a cluster with more than MAX_SURVEYED Nodes. A smaller one is surveyed in every pass."""
+
+LOCATE_EVERY = timedelta(hours=1)
+"""How often the PersistentVolumes are read although no pod has a new claim, to notice the deleted ones."""
 
 
 class Mounts:
-    """The claims that pods have mounted on each Node: the remembered ones, and those of one observation."""
+    """The local data of each Node: what is remembered, and what the pods of one observation add to that."""
 
-    def __init__(self, remembered: Mapping[str, Sequence[str]]) -> None:
+    def __init__(self, remembered: Mapping[str, Sequence[LocalVolume]]) -> None:
         self._remembered = remembered
-        self._seen: dict[str, set[str]] = {}
+        self._seen: dict[str, dict[str, PodState]] = {}
+        """The pods that have claims or write to the host, by Node and name."""
+
+    @property
+    def nodes(self) -> Iterable[str]:
+        """The Nodes on which such pods were seen."""
+        return self._seen.keys()
 
     def note_listed(self, pods: Iterable[Json]) -> None:
-        for pod in pods:
-            sources = (
-                get_map(one, "persistentVolumeClaim") for one in get_list(get_map(pod, "spec"), "volumes")
-            )
-            for claim in filter(None, (source.get("claimName") for source in sources)):
-                self._note(pod["spec"].get("nodeName"), pod["metadata"]["namespace"], claim)
+        self.note_cached(map(pod_state, filter(_may_store_data, pods)))
 
     def note_cached(self, pods: Iterable[PodState]) -> None:
         """Note the pods that come from a watch, and not from a list."""
         for pod in pods:
-            for claim in pod.claims:
-                self._note(pod.node, pod.namespace, claim)
+            if pod.node and (pod.claims or pod.disposable_paths or any(map(may_have_data, pod.host_paths))):
+                self._seen.setdefault(pod.node, {})[pod.full_name] = pod
 
-    def _note(self, node: str | None, namespace: str, claim: str) -> None:
-        if node:
-            self._seen.setdefault(node, set()).add(f"{namespace}/{claim}")
-
-    def list_claims(self, node: str) -> tuple[str, ...]:
-        """Return `namespace/name` of the Node's claims, whatever the kind of their volumes."""
-        return tuple(sorted({*self._remembered.get(node, ()), *self._seen.get(node, ())}))
-
-    def list_nodes_with_new_claims(self) -> list[str]:
-        return [node for node, seen in self._seen.items() if seen.difference(self._remembered.get(node, ()))]
+    def recall(self, node: str) -> tuple[LocalVolume, ...]:
+        """Return what pods were seen to mount on the Node, now or earlier. See `note_pods`."""
+        return note_pods(self._remembered.get(node, ()), list(self._seen.get(node, {}).values()))
 
 
-def with_mounts(clients: Clients, record: ClusterRecord, observed: Observed, mounts: Mounts) -> Observed:
-    """Return the observation with its `mounts`. Call it after the last read of pods."""
-    claims = {node: mounts.list_claims(node) for node in mounts.list_nodes_with_new_claims()}
-    if not claims:
-        return observed
-    # If the volumes are unknown, any claim may be local. A later read drops those that are not.
-    if (locations := _locate(clients, record, observed)) is not None:
-        volumes = {node: locations.find_data(node, (), mounted).volumes for node, mounted in claims.items()}
-        claims = {node: tuple(one.claim for one in found if one.by_mount) for node, found in volumes.items()}
-    observation = observed.observation.model_copy(update={"mounts": claims})
-    return observed.model_copy(update={"observation": observation})
+def _may_store_data(pod: Json) -> bool:
+    """A quick test that spares the conversion of most pods."""
+    has_claim = any("persistentVolumeClaim" in volume for volume in get_list(get_map(pod, "spec"), "volumes"))
+    return has_claim or any(may_have_data(path) for paths in find_host_paths(pod) for path in paths)
+
+
+def with_mounts(
+    clients: Clients, record: ClusterRecord, memory: Memory, observed: Observed, mounts: Mounts
+) -> Observed:
+    """Return the observation with its `mounts` and `survey`. Call it after the last read of pods."""
+    observation, survey = observed.observation, memory.survey
+    nodes = observation.nodes or ()
+    if observed.workload is not None:
+        # The autoscaler has read all pods.
+        surveyed = {node.name for node in nodes}
+    else:
+        # More lists would only delay a pass in which others have failed.
+        if nodes and not observation.unreadable and _is_due(survey.listed, SURVEY_EVERY, observation.at):
+            survey = _survey(clients, record, survey, observed, mounts)
+        surveyed = set(survey.digests)
+    found = {node: mounts.recall(node) for node in {*mounts.nodes, *(surveyed - memory.local_data.keys())}}
+    has_new_claims = any(not volume.name for volumes in found.values() for volume in volumes)
+    is_due = bool(nodes) and _is_due(survey.located, LOCATE_EVERY, observation.at)
+    if (has_new_claims or is_due) and (locations := _locate(clients, record, observed)) is not None:
+        names = {*found, *memory.local_data}
+        found = {node: locations.find_data(node, (), mounts.recall(node)).volumes for node in names}
+        # Whether the volumes of a missing Node were lost with it is decided when its machine is examined.
+        for node in names.difference(node.name for node in nodes):
+            found[node] = found[node] or tuple(memory.local_data.get(node, ()))
+        survey = survey.model_copy(update={"located": observation.at}) if is_due else survey
+    changed = {node: found[node] for node in sorted(found) if found[node] != memory.local_data.get(node)}
+    update = {"mounts": changed, "survey": survey}
+    return observed.model_copy(update={"observation": observation.model_copy(update=update)})
+
+
+def _is_due(last: datetime | None, interval: timedelta, at: datetime) -> bool:
+    return last is None or not last <= at < last + interval
+
+
+def _survey(
+    clients: Clients, record: ClusterRecord, before: Survey, observed: Observed, mounts: Mounts
+) -> Survey:
+    """Note the pods of the Nodes whose pods have changed. After a failed read, the next survey continues."""
+    nodes = observed.observation.nodes or ()
+    names = {node.name for node in nodes}
+    digests = {name: digest for name, digest in before.digests.items() if name in names}
+    with suppress(WdripError), cluster_api(clients, record) as api, reject_malformed():
+        # A list that hangs must not use up the time of the pass.
+        api.request_seconds = REACH_SECONDS
+        changed = _find_changed(api, nodes, digests)
+        deadline = monotonic() + MAX_SECONDS
+        for name, digest in changed[:MAX_SURVEYED]:
+            mounts.note_listed(api.list_pods(name, cached=True))
+            digests.pop(name, None)
+            digests[name] = digest
+            if monotonic() > deadline:
+                break
+    listed = observed.observation.at if len(nodes) > MAX_SURVEYED else None
+    return before.model_copy(update={"digests": digests, "listed": listed})
+
+
+def _find_changed(
+    api: ClusterApi, nodes: Sequence[NodeState], digests: Mapping[str, str]
+) -> list[tuple[str, str]]:
+    """Return the name and the new digest of each Node whose pods have changed.
+
+    Cordoned Nodes come first, because their pods are about to be evicted. The others follow in the order in
+    which they were last read.
+    """
+    pods = api.list_pod_names()
+    rank = {name: index for index, name in enumerate(digests)}
+    ordered = sorted(nodes, key=lambda node: (not node.unschedulable, rank.get(node.name, -1), node.name))
+    current = ((node.name, _digest(pods.get(node.name, ()))) for node in ordered)
+    return [(name, digest) for name, digest in current if digest != digests.get(name)]
+
+
+def _digest(pods: Iterable[str]) -> str:
+    return sha256("\n".join(sorted(pods)).encode()).hexdigest()[:8]
 
 
 def _locate(clients: Clients, record: ClusterRecord, observed: Observed) -> VolumeLocations | None:
-    """Return where the `local` and `hostPath` volumes are; None if they cannot be read."""
+    """Return where the local PersistentVolumes are; None if they cannot be read."""
     observation, workload = observed.observation, observed.workload
     if workload is not None and workload.volumes:
-        local = [volume for volume in workload.volumes if volume.storage == "node"]
+        local = [volume for volume in workload.volumes if volume.storage != "network"]
         return VolumeLocations(workload.nodes, local)
     if observation.nodes is None or ApiRead.VOLUMES.value in observation.unreadable:
         return None

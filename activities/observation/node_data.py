@@ -21,16 +21,21 @@ from wdrip.models.observation.cluster import (
     Observed,
     RetiredMachine,
 )
-from wdrip.models.observation.workload import LOST_VOLUMES, EvictedWorkloads, NodeData, WorkloadWait
+from wdrip.models.observation.workload import (
+    LOST_VOLUMES,
+    EvictedWorkloads,
+    LocalVolume,
+    NodeData,
+    WorkloadWait,
+)
 from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.topology import instance_of
 from wdrip.planning.masters.held import with_tagged_volumes
 from wdrip.planning.pools.batch import is_draining, must_read_workloads, with_deadline
 from wdrip.planning.pools.grow import MAX_LAUNCHES
-from wdrip.planning.pools.outdated import find_rollout
 from wdrip.planning.reconcile.removal_candidates import list_candidates
-from wdrip.planning.workloads.volumes import VolumeLocations
+from wdrip.planning.workloads.volumes import VolumeLocations, unreadable_data
 
 MAX_POD_LISTS = 100
 MAX_SECONDS = 15
@@ -41,6 +46,9 @@ def with_node_data(
     clients: Clients, record: ClusterRecord, memory: Memory, observed: Observed, mounts: Mounts
 ) -> Observed:
     """Return the observation with its `node_data`, and with the state of each pool's evicted workloads."""
+    if events := observed.observation.system_events:
+        # An event that is news can start a replacement in this very pass.
+        memory = memory.model_copy(update={"system_events": events})
     plane = ControlPlane(observed.observation, memory, record.config, record)
     if not plane.nodes_readable:
         return observed
@@ -55,7 +63,8 @@ def with_node_data(
         try:
             data = _read_groups(api, plane, groups, mounts) if groups else {}
         except WdripError as error:
-            data = {machine.node_name: NodeData(unknown=str(error)) for group in groups for machine in group}
+            names = (machine.node_name for group in groups for machine in group)
+            data = {name: unreadable_data(error, mounts.recall(name)) for name in names}
         for pool, evicted in drained:
             must_read = must_read_workloads(plane, pool, evicted)
             wait = _read_wait(api, plane, pool, evicted) if must_read else None
@@ -83,44 +92,33 @@ def _read_groups(
     until enough removable Nodes for one step are found.
     """
     deadline = monotonic() + MAX_SECONDS
-    volumes = locate_volumes(api)  # None if the cluster has no PersistentVolumes.
-    locations = volumes or VolumeLocations((), ())
-    # Without volumes, the pods matter only for the order of a rollout.
-    groups_to_read = groups if volumes else _select_in_rollout(plane, groups)
+    locations = locate_volumes(api) or VolumeLocations((), ())
     data: dict[str, NodeData] = {}
-    for group in groups_to_read:
+    for group in groups:
         removable = 0
         for name in (machine.node_name for machine in group):
             if removable >= MAX_LAUNCHES or len(data) >= MAX_POD_LISTS or monotonic() > deadline:
                 break
             if name not in data:
                 pods = list(map(pod_state, api.list_pods(name, cached=True)))
-                data[name] = locations.find_data(name, pods, mounts.list_claims(name))
+                data[name] = locations.find_data(name, pods, mounts.recall(name))
             if not data[name].volumes and not data[name].unsafe_to_evict:
                 removable += 1
-    # For the remaining Nodes, use only node affinity and the claims that were seen mounted earlier.
+    # For the remaining Nodes, use only node affinity and what was seen mounted earlier.
     unread = {machine.node_name for group in groups for machine in group} - data.keys()
-    data |= {name: locations.find_data(name, (), mounts.list_claims(name)) for name in sorted(unread)}
-    if locations.has_local_volumes:
-        # A snapshot of etcd that is older than a Node lacks that Node's volumes too.
-        # Whether a user has deleted the Node instead is decided later in the pass.
-        empty, unseen = set(plane.memory.empty_machines), set(plane.memory.unseen_since_recovery)
-        unproven = (name for name in data if name not in plane.nodes or instance_of(name) in unseen)
-        lost = [name for name in unproven if instance_of(name) not in empty]
-        data |= {name: LOST_VOLUMES for name in lost if not data[name].volumes}
-    return data
-
-
-def _select_in_rollout(
-    plane: ControlPlane, groups: Sequence[Sequence[MachineState]]
-) -> Sequence[Sequence[MachineState]]:
-    """Return the groups whose pool has an active rollout. No group mixes machines of several pools."""
-    pools = {pool.name for pool in plane.observation.node_pools or () if find_rollout(plane, pool).is_active}
-    return [group for group in groups if group[0].node_pool in pools]
+    data |= {name: locations.find_data(name, (), mounts.recall(name)) for name in sorted(unread)}
+    # A snapshot of etcd that is older than a Node lacks that Node's volumes too.
+    # Whether a user has deleted the Node instead is decided later in the pass.
+    memory = plane.memory
+    empty, unseen = set(memory.empty_machines), set(memory.unseen_since_recovery)
+    unproven = (name for name in data if name not in plane.nodes or instance_of(name) in unseen)
+    suspected = (name for name in unproven if locations.has_local_volumes or memory.local_data.get(name))
+    lost = [name for name in suspected if instance_of(name) not in empty and not data[name].volumes]
+    return data | dict.fromkeys(lost, LOST_VOLUMES)
 
 
 def with_held_data(
-    clients: Clients, record: ClusterRecord, observation: ClusterObservation
+    clients: Clients, record: ClusterRecord, memory: Memory, observation: ClusterObservation
 ) -> ClusterObservation:
     """Add the volumes of the retired machines that are held for their data. Stop at the first failed read."""
     retired = list(observation.retired)
@@ -130,16 +128,18 @@ def with_held_data(
         # A list that hangs must not use up the time of the pass.
         api.request_seconds = 2 * REACH_SECONDS
         for index, machine in enumerate(retired):
-            if machine.hold and machine.has_node:
-                retired[index] = with_data(api, machine)
+            if machine.hold:
+                retired[index] = with_data(api, machine, memory.local_data.get(machine.node_name, ()))
                 if retired[index].data.unknown:
                     break
     return observation.model_copy(update={"retired": tuple(retired)})
 
 
-def with_data(api: ClusterApi, machine: RetiredMachine) -> RetiredMachine:
+def with_data(
+    api: ClusterApi, machine: RetiredMachine, remembered: Sequence[LocalVolume] = ()
+) -> RetiredMachine:
     """Return the machine with its local volumes. If a read fails, they are unknown."""
-    data = read_node_data(api, machine.node_name)
+    data = read_node_data(api, machine.node_name, remembered)
     # A hostPath volume cannot be located once its pod is gone, so look up those that the hold tag lists.
     if machine.hold and not data.unknown and not data.volumes:
         try:

@@ -132,7 +132,7 @@ class _Reader:
         pods = group_by_node([pod_state(pod) for listed in lists for pod in listed])
         data = {}
         for instance_id, name in nodes.items():
-            mounted = self._plane.memory.mounted_claims.get(name, ())
+            mounted = self._plane.memory.local_data.get(name, ())
             data[instance_id] = locations.find_data(name, pods.get(name, ()), mounted)
         return data
 

@@ -158,6 +158,12 @@ class ScriptedApi(MemoryApi):
     def count_pods(self) -> Mapping[str, int]:
         return Counter(pod["spec"]["nodeName"] for pod in self.pods)
 
+    def list_pod_names(self) -> Mapping[str, Sequence[str]]:
+        names: dict[str, list[str]] = {}
+        for pod in self.pods:
+            names.setdefault(pod["spec"]["nodeName"], []).append(pod["metadata"]["name"])
+        return names
+
     def list_api_server_pods(self) -> list[Json]:
         labelled = [(pod, pod["metadata"].get("labels", {})) for pod in self.pods]
         return [each for each, labels in labelled if labels.get("component") == "kube-apiserver"]

@@ -152,7 +152,7 @@ class Reads(ExitStack):
                 state.paused,
                 has_consent(state, spec),
                 is_held,
-                memory.mounted_claims.get(state.name, ()),
+                memory.local_data.get(state.name, ()),
             )
 
         return [convert(node) for node in self.api().list_nodes()]

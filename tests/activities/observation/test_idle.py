@@ -41,6 +41,7 @@ from wdrip.planning.facts.symptoms import refresh_memory
 from wdrip.planning.facts.topology import is_node_healthy
 from wdrip.planning.healing.outage import plan_control_plane
 from wdrip.planning.masters.status import masters_status
+from wdrip.planning.pools.grow import MAX_LAUNCHES
 from wdrip.planning.pools.scale import plan_pools
 from wdrip.planning.reconcile.decide import decide
 from workflows.cluster.wakeup import IDLE
@@ -164,14 +165,19 @@ def test_large_pool_lists_all_pods_only_to_avoid_losing_a_bare_pod(
             del pods[1]["metadata"]["ownerReferences"]
         cloud.api.pods += pods
     cloud.api.pools["p"] = pool_item(desired=28)
-    seen: Observed = run(partial(observe, cloud.clients(), record, Memory()))
+    # The first observation of a cluster surveys all its Nodes.
+    survey = run(partial(observe, cloud.clients(), record, Memory())).observation.survey
+    cloud.api.pods_read.clear()
+    seen: Observed = run(partial(observe, cloud.clients(), record, Memory(survey=survey)))
     loads = seen.pools["p"].loads
     assert [node for node in nodes if not loads[node].pods] == [nodes[15]]
     harmless = {node for node in nodes if not loads[node].bare}
     if lightest_are_bare:
         assert harmless == {nodes[0], nodes[15]}
     else:
-        assert harmless == set(cloud.api.pods_read)
+        # Besides, the local data of as many machines is read as one step may remove.
+        assert harmless <= set(cloud.api.pods_read) <= set(nodes)
+        assert len(cloud.api.pods_read) == len(harmless) + MAX_LAUNCHES
         assert len(harmless) == 10
 
 

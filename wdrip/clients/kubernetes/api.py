@@ -2,7 +2,6 @@
 
 import json
 import re
-from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import cached_property
@@ -279,9 +278,20 @@ class ClusterApi(ApiTransport):
 
     def count_pods(self) -> Mapping[str, int]:
         """Count the pods that have not terminated, by Node name, from the server's cache."""
+        return {node: len(pods) for node, pods in self.list_pod_names().items()}
+
+    def list_pod_names(self) -> Mapping[str, Sequence[str]]:
+        """List the pods that have not terminated, by Node name, from the server's cache.
+
+        Each is given as `NAME IP`, to tell it from an earlier pod of that name. The response is a small
+        fraction of a list of the pods themselves.
+        """
         selector = quote("spec.nodeName!=,status.phase!=Succeeded,status.phase!=Failed")
         query = f"includeObject=None&resourceVersion=0&fieldSelector={selector}"
-        return Counter(row["Node"] for row in self._rows(PODS, "count the pods", query))
+        pods: dict[str, list[str]] = {}
+        for row in self._rows(PODS, "list the names of the pods", query):
+            pods.setdefault(row["Node"], []).append(f"{row['Name']} {row.get('IP', '')}")
+        return pods
 
     def list_api_server_pods(self) -> list[Json]:
         """List the API servers' pods from the server's cache."""

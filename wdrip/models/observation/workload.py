@@ -11,6 +11,8 @@ from typing import Literal
 from pydantic import AwareDatetime, BaseModel, ConfigDict, Field
 
 from wdrip.models.base.text import MAX_TEXT_LENGTH, Text
+from wdrip.models.reconcile.local_data import LocalVolume as LocalVolume  # noqa: PLC0414
+from wdrip.models.reconcile.local_data import NodeData as NodeData  # noqa: PLC0414
 from wdrip.models.reconcile.pool_facts import AcceptedSpec, SpotVolumes
 
 SAFE_TO_EVICT = "cluster-autoscaler.kubernetes.io/safe-to-evict"
@@ -145,8 +147,10 @@ class PodState(_Model):
     """Why it is not Ready, e.g. `ImagePullBackOff`; empty if it is Ready."""
     pinned: bool = False
     """True if the pod was created with a `nodeName`, so that its replacement would run on the same Node."""
-    host_path: str = ""
-    """A directory of the Node that it can write to, if it has one."""
+    host_paths: tuple[str, ...] = ()
+    """The paths of the Node that it can write to, except `disposable_paths`."""
+    disposable_paths: tuple[str, ...] = ()
+    """The paths of the `hostPath` volumes that its annotation SAFE_LOCAL_VOLUMES names."""
     grace_seconds: int = 30
     """Its `terminationGracePeriodSeconds`."""
 
@@ -201,22 +205,6 @@ class VolumeState(_Model):
     created: datetime | None = None
 
 
-class LocalVolume(_Model):
-    """A PersistentVolume whose data exists only on one Node."""
-
-    name: str
-    claim: str
-    pods: tuple[str, ...] = ()
-    """`namespace/name` of the pods that use it on that Node."""
-    by_mount: bool = False
-    """True if only a pod's mount ties the volume to the Node, as for a hostPath without node affinity."""
-
-    def describe(self) -> str:
-        """Return its claim and pod, e.g. `claim shop/data-db-0 of pod db-0`."""
-        pod = f" of pod {self.pods[0].partition('/')[2]}" if self.pods else ""
-        return f"claim {self.claim}{pod}"
-
-
 DELETED_VOLUMES = "deleted local volumes: "
 """The start of the note on the local volumes that were deleted with a machine."""
 
@@ -229,18 +217,6 @@ def join_removal_notes(notes: Iterable[str]) -> str:
     before, heading, volumes = joined.partition(DELETED_VOLUMES)
     # Keep only the first heading, and shorten each `VOLUME (claim NAME)` to `claim NAME`.
     return before + heading + re.sub(r"\S+ \((claim \S+)\)", r"\1", volumes.replace(DELETED_VOLUMES, ""))
-
-
-class NodeData(_Model):
-    """What ties workloads to one Node."""
-
-    volumes: tuple[LocalVolume, ...] = ()
-    unknown: Text = ""
-    """Why the volumes could not be read; empty if they were."""
-    zonal: bool = False
-    """True if a volume can be used only in this Node's zone, such as a cloud disk."""
-    unsafe_to_evict: bool = False
-    """True if one of its pods has the annotation SAFE_TO_EVICT with the value `false`."""
 
 
 LOST_VOLUMES = NodeData(unknown="the cluster may have lost its PersistentVolumes")

@@ -5,8 +5,9 @@ from datetime import datetime, timedelta
 from enum import StrEnum
 from functools import lru_cache
 from operator import attrgetter
+from typing import Any
 
-from pydantic import AwareDatetime, Field
+from pydantic import AwareDatetime, Field, model_validator
 
 from wdrip.models.base.log_reference import REFERENCE
 from wdrip.models.base.refusal import Refusal
@@ -15,12 +16,14 @@ from wdrip.models.base.workflow_state import WorkflowState
 from wdrip.models.reconcile.cause import Cause
 from wdrip.models.reconcile.dependents import Dependents
 from wdrip.models.reconcile.load import MasterLoad
+from wdrip.models.reconcile.local_data import LocalVolume, NodeData
 from wdrip.models.reconcile.members import EtcdMember
 from wdrip.models.reconcile.network_check import NetworkCheck
 from wdrip.models.reconcile.pause import Pause
 from wdrip.models.reconcile.pool_facts import AcceptedSpec, SpotVolumes
 from wdrip.models.reconcile.shortfall import Shortfall
 from wdrip.models.reconcile.step_kind import StepKind
+from wdrip.models.reconcile.survey import Survey
 from wdrip.models.reconcile.system_events import SystemEvents
 
 MASTERS = "masters"
@@ -341,8 +344,6 @@ class Memory(WorkflowState):
     """Instance ids of the broken worker nodes that stay because of their local volumes, oldest hold first."""
     lost_volumes: tuple[str, ...] = Field((), exclude_if=lambda lost: not lost)
     """Instance ids of the worker nodes whose PersistentVolumes etcd may have lost, until they work again."""
-    machines_with_data: tuple[str, ...] = Field((), exclude_if=lambda machines: not machines)
-    """Instance ids of the broken worker nodes that were last observed with local volumes."""
     unseen_since_recovery: tuple[str, ...] = Field((), exclude_if=lambda unseen: not unseen)
     """Instance ids of the worker nodes that have not worked since a recovery. Their volumes may be newer than
     the backup."""
@@ -350,10 +351,10 @@ class Memory(WorkflowState):
     """Instance ids of the machines whose Nodes were last observed NotReady, and without local volumes."""
     failed_rejoins: tuple[str, ...] = Field((), exclude_if=lambda failed: not failed)
     """Instance ids of the worker nodes with data disks that failed to join with a new system disk."""
-    mounted_claims: dict[str, tuple[str, ...]] = Field(
-        default_factory=dict, exclude_if=lambda claims: not claims
-    )
-    """The claims of each Node's `LocalVolume.by_mount` volumes, whose data outlasts the pod."""
+    local_data: dict[str, tuple[LocalVolume, ...]] = Field(default_factory=dict)
+    """What was last seen on each machine, by Node name. It outlasts pods, Nodes and recoveries. A machine
+    that was seen without data has an empty entry."""
+    survey: Survey = Survey()
     lost_nodes: tuple[str, ...] = Field((), exclude_if=lambda lost: not lost)
     """Instance ids of known machines without a Node that no user is known to have deleted: wdrip deleted
     it because the machine seemed gone, it disappeared together with many others, or a backup lacked it."""
@@ -374,6 +375,33 @@ class Memory(WorkflowState):
     credentials_changed: AwareDatetime | None = Field(None, exclude_if=lambda changed: changed is None)
     dependents: Dependents | None = Field(None, exclude_if=lambda dependents: dependents is None)
     """None unless a rotation of the CAs and keys waits for the user."""
+
+    @model_validator(mode="before")
+    @classmethod
+    def _migrate_local_data(cls, document: Any) -> Any:
+        """Convert the fields that wdrip 0.6.0 and older stored instead of `local_data`."""
+        if not isinstance(document, dict):
+            return document
+        document = dict(document)
+        if isinstance(claims := document.pop("mounted_claims", None), dict):
+            document["local_data"] = {
+                node: [{"name": "", "claim": claim, "by_mount": True} for claim in mounted]
+                for node, mounted in claims.items()
+            }
+        if isinstance(with_data := document.pop("machines_with_data", None), list):
+            # The next pass that sees a machine's volumes takes it off that list again.
+            document["lost_volumes"] = list(dict.fromkeys((*document.get("lost_volumes", ()), *with_data)))
+        return document
+
+    @property
+    def mounted_claims(self) -> Mapping[str, Sequence[LocalVolume]]:
+        return self.local_data
+
+    def recall_data(self, node: str) -> NodeData:
+        """Return the local data that was last seen on a machine; unknown if wdrip has never looked."""
+        if node not in self.local_data:
+            return NodeData(unknown="wdrip has not seen its pods and volumes")
+        return NodeData(volumes=self.local_data[node])
 
     def not_before_resume(self, moment: datetime, instance_id: str = "") -> datetime:
         """Return `moment`, or the end of the cluster's or the machine's pause if that is later."""

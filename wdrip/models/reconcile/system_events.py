@@ -23,6 +23,11 @@ class SystemEvent(WorkflowState):
         interrupts = action.startswith(("Reboot", "Redeploy", "Stop", "Delete"))
         return cause in ("SystemMaintenance", "SystemFailure") and interrupts
 
+    @property
+    def is_reboot(self) -> bool:
+        """True if the machine comes back by itself, with its disks."""
+        return self.type.partition(".")[2] == "Reboot"
+
     def describe(self) -> str:
         when = f" at {self.not_before:%Y-%m-%d %H:%M} UTC" if self.not_before else ""
         consent = ", and waits for your consent in the ECS console" if self.status == "Inquiring" else ""

@@ -55,12 +55,12 @@ def retain_workers(memory: Memory) -> Memory:
         lost_nodes=joined,
         pools=pools or None,
         held=memory.held,
-        lost_volumes=tuple(dict.fromkeys((*held_for_data, *memory.machines_with_data, *memory.lost_volumes))),
+        lost_volumes=tuple(dict.fromkeys((*held_for_data, *memory.lost_volumes))),
         unseen_since_recovery=tuple(id_ for id_ in joined if id_ not in memory.empty_machines),
         empty_machines=tuple(id_ for id_ in memory.empty_machines if id_ in workers),
         failed_rejoins=memory.failed_rejoins,
         network_check=memory.network_check,
-        mounted_claims=memory.mounted_claims,
+        local_data=mark_restored(memory),
     )
 
 

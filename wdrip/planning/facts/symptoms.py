@@ -23,11 +23,11 @@ from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.etcd.consistency import last_comparison, update_comparisons
 from wdrip.planning.facts import leases
 from wdrip.planning.facts.known_machines import update_joined, update_machines, was_removed_by_wdrip
+from wdrip.planning.facts.local_data import update_local_data
 from wdrip.planning.facts.network_check import update_network_check
 from wdrip.planning.facts.overload import update_loads
 from wdrip.planning.facts.pool_memory import update_pools
 from wdrip.planning.facts.topology import (
-    instance_of,
     is_node_healthy,
     list_masters,
     members_without_machine,
@@ -95,7 +95,8 @@ def refresh_memory(
             "machines": machines,
             "joined": joined,
             "lost_nodes": _update_lost_nodes(memory, observation, joined),
-            "mounted_claims": _update_mounted_claims(memory, observation, machines),
+            "local_data": update_local_data(memory, observation, machines),
+            "survey": observation.survey or memory.survey,
             "masters_scaled_from": _update_scaled_from(memory, observation),
             "masters_reached": _update_masters_reached(memory, observation),
             "failed_rejoins": _update_failed_rejoins(memory, machines),
@@ -176,20 +177,6 @@ def _update_first_seen(
     if current or _has_machine_without_node(observation):
         current += lease_digest
     return with_times(current)
-
-
-def _update_mounted_claims(
-    memory: Memory, observation: ClusterObservation, machines: Mapping[str, KnownMachine]
-) -> dict[str, tuple[str, ...]]:
-    """Return, by Node, the local volume claims whose location is known only from a pod that mounted them."""
-    observed = {
-        node: tuple(volume.claim for volume in data.volumes if volume.by_mount)
-        for node, data in observation.node_data.items()
-        if not data.unknown
-    }
-    # For a Node whose volumes were not read, the remembered claims still apply.
-    claims = memory.mounted_claims | observed | observation.mounts
-    return {node: mounted for node, mounted in claims.items() if mounted and instance_of(node) in machines}
 
 
 def _update_scaled_from(memory: Memory, observation: ClusterObservation) -> int:

@@ -14,6 +14,7 @@ from wdrip.models.config.maintenance import MaintenanceWindow
 from wdrip.models.observation.cluster import ClusterObservation
 from wdrip.models.reconcile.memory import Memory, Obstacle
 from wdrip.models.reconcile.system_events import SystemEvent
+from wdrip.planning.facts.local_data import list_machines_with_data
 from wdrip.planning.facts.maintenance_windows import closed_until
 from wdrip.planning.facts.subscriptions import subscription_blockers
 
@@ -51,11 +52,17 @@ def list_events(memory: Memory, instance_ids: Collection[str]) -> list[SystemEve
 
 
 def find_near(memory: Memory, instance_ids: Collection[str], at: datetime) -> list[SystemEvent]:
-    """Return the events within REPLACE_WITHIN that replacing the machine would avoid, the earliest first."""
+    """Return the events within REPLACE_WITHIN that replacing the machine would avoid, the earliest first.
+
+    The reboot of a machine with local data is left out: it costs minutes, and a replacement costs the data.
+    """
+    events = list_events(memory, instance_ids)
+    with_data = list_machines_with_data(memory) if events else set()
     return [
         event
-        for event in list_events(memory, instance_ids)
+        for event in events
         if event.is_avoidable
+        and not (event.is_reboot and event.instance_id in with_data)
         and _time_left(event, at) <= REPLACE_WITHIN
         and event.instance_id not in memory.paused_machines
     ]

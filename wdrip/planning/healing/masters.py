@@ -132,7 +132,7 @@ def _wait_for_nodes(plane: ControlPlane) -> Wait | None:
 def _remediate(plane: ControlPlane) -> Act | Wait | None:
     """Plan the next remediation, for one unhealthy master at a time; None if there is nothing to do."""
     unhealthy = [master for master in plane.unhealthy_masters if master in plane.remaining_masters]
-    # A missing Node counts as consent to wipe the disk, but a user has probably not deleted these.
+    # A user has probably not deleted these Nodes, so their machines may be sound.
     spared = [one for one in _list_lost_nodes(plane) if plane.next_remediation(one).step.traits.replaces]
     unhealthy = [master for master in unhealthy if master not in spared]
     if not unhealthy or (plane.next_to_remove is not None and _can_leave(plane, plane.next_to_remove)):

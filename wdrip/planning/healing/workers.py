@@ -63,8 +63,7 @@ def record_held(plane: ControlPlane) -> Memory:
     memory = plane.memory
     subscribed = any(machine.subscribed_until for machine in plane.observation.machines)
     restored = {*memory.lost_volumes, *memory.unseen_since_recovery}
-    remembered = memory.held or restored or memory.machines_with_data
-    if not plane.nodes_readable or not (remembered or plane.observation.node_data or subscribed):
+    if not plane.nodes_readable or not (memory.held or restored or plane.observation.node_data or subscribed):
         return memory
 
     def is_healthy(machine: MachineState) -> bool:
@@ -94,19 +93,8 @@ def record_held(plane: ControlPlane) -> Memory:
     candidates = dict.fromkeys((*memory.lost_volumes, *newly_lost, *sorted(incomplete)))
     uncleared = memory.machines.keys() - cleared
     lost = tuple(id_ for id_ in candidates if id_ in uncleared)
-    with_data = tuple(
-        one.instance_id for one in machines if one.instance_id in broken and _was_seen_with_data(plane, one)
-    )
     unseen = tuple(id_ for id_ in memory.unseen_since_recovery if id_ in uncleared)
-    update = {"held": held, "lost_volumes": lost, "machines_with_data": with_data}
-    return memory.model_copy(update=update | {"unseen_since_recovery": unseen})
-
-
-def _was_seen_with_data(plane: ControlPlane, machine: MachineState) -> bool:
-    """True if a worker node had local volumes when they could last be read."""
-    data = plane.node_data(machine)
-    was_seen = bool(data.unknown) and machine.instance_id in plane.memory.machines_with_data
-    return bool(machine.node_pool and (data.volumes or was_seen))
+    return memory.model_copy(update={"held": held, "lost_volumes": lost, "unseen_since_recovery": unseen})
 
 
 def _is_hold(step: Act | Wait) -> bool:
@@ -269,7 +257,7 @@ class _PoolHealer:
         """
         plane, subject = self.plane, machine.instance_id
         since = plane.since(symptoms.STOPPED_WITHOUT_NODE, subject)
-        if since is None or not plane.was_node_deleted(machine) or plane.why_held(machine):
+        if since is None or not plane.was_node_deleted(machine) or machine.subscribed_until:
             return None
         if plane.at - since < CONFIRM_AFTER:
             return Wait(message=f"the Node of {subject} does not exist", until=since + CONFIRM_AFTER)

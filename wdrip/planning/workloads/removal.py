@@ -49,11 +49,6 @@ class RemovalCost:
         return _list_volume_users(self.volumes)
 
     @property
-    def host_paths(self) -> tuple[PodState, ...]:
-        """The evicted pods that mount a hostPath directory, which would be empty on another Node."""
-        return tuple(pod for pod in self.evicted if pod.host_path)
-
-    @property
     def unsafe_to_evict(self) -> tuple[PodState, ...]:
         """The evicted pods whose annotation asks not to be evicted."""
         return tuple(pod for pod in self.evicted if pod.safe_to_evict is False)
@@ -63,13 +58,13 @@ def assess_removal(
     workload: Workload,
     nodes: Collection[str],
     coming: Sequence[NodeCapacity] = (),
-    mounts: Mapping[str, Sequence[str]] = MappingProxyType({}),
+    mounts: Mapping[str, Sequence[LocalVolume]] = MappingProxyType({}),
 ) -> RemovalCost:
     """Return the local volumes that removing these Nodes would destroy, and the pods that it would affect.
 
     coming: the replacement Nodes that do not exist yet, without the capacity that DaemonSets will use. The
     simulation is fastest if they are in the order of `nodes`.
-    mounts: see `Memory.mounted_claims`.
+    mounts: see `Memory.local_data`.
     """
     removed = frozenset(nodes)
     on_node = group_by_node(workload.pods)

@@ -13,10 +13,16 @@ from wdrip.models.observation.workload import (
     Selector,
     VolumeState,
 )
+from wdrip.planning.workloads.host_paths import find_directories
 from wdrip.planning.workloads.scheduling import needs_eviction, selects
 
 _SHARED_LABELS = ("/zone", "/region", "kubernetes.io/os", "kubernetes.io/arch", "/instance-type")
 """The suffixes of the Node labels that a replacement has too, which therefore tie no volume to one Node."""
+
+
+def unreadable_data(error: object, remembered: Iterable[LocalVolume]) -> NodeData:
+    """Return the data of a Node whose volumes could not be read: the error, and what no read could refute."""
+    return NodeData(volumes=tuple(one for one in remembered if one.is_lasting), unknown=str(error))
 
 
 class VolumeLocations:
@@ -34,6 +40,8 @@ class VolumeLocations:
         self._on_node: dict[str, list[VolumeState]] = {}
         self._local_by_claim: dict[str, VolumeState] = {}
         """The `local` and `hostPath` volumes by claim. They have data wherever a pod mounts them."""
+        self._claims: dict[str, str] = {}
+        """The claim of each volume that may have its data on a Node, by the volume's name."""
         self._zonal: set[str] = set()
         for volume in volumes:
             self._add(volume)
@@ -44,31 +52,34 @@ class VolumeLocations:
         return bool(self._local_by_claim or self._on_node)
 
     def find_data(
-        self, node: str, pods: Sequence[PodState] = (), mounted_before: Iterable[str] = ()
+        self, node: str, pods: Sequence[PodState] = (), remembered: Sequence[LocalVolume] = ()
     ) -> NodeData:
         """Return the Node's local volumes and other ties to its workloads. The Node need not exist.
 
         pods: those on the Node.
-        mounted_before: the claims (`namespace/name`) that pods on the Node were seen to mount earlier.
+        remembered: the Node's entry in `Memory.local_data`.
         """
-        users: dict[str, list[str]] = {claim: [] for claim in mounted_before}
+        users: dict[str, list[str]] = {one.claim: [] for one in remembered if one.by_mount}
         for pod in pods:
             for claim in pod.claims:
                 users.setdefault(f"{pod.namespace}/{claim}", []).append(pod.full_name)
         # A local volume is on this Node if a pod has mounted it here, or if its node affinity says so.
         mounted = (self._local_by_claim[claim] for claim in users if claim in self._local_by_claim)
         located = {volume.name: volume.claim for volume in self._on_node.get(node, ())}
+        if node not in self._nodes:
+            # The node affinity may select a label of the deleted Node.
+            names = (one.name for one in remembered if one.name in self._claims and not one.by_mount)
+            located |= {name: self._claims[name] for name in names}
         claims = located | {volume.name: volume.claim for volume in mounted}
+        volumes = [
+            LocalVolume(
+                name=name, claim=claim, pods=tuple(sorted(users.get(claim, ()))), by_mount=name not in located
+            )
+            for name, claim in sorted(claims.items())
+        ]
+        volumes += (volume for volume in remembered if volume.lost and volume.name not in claims)
         return NodeData(
-            volumes=tuple(
-                LocalVolume(
-                    name=name,
-                    claim=claim,
-                    pods=tuple(sorted(users.get(claim, ()))),
-                    by_mount=name not in located,
-                )
-                for name, claim in sorted(claims.items())
-            ),
+            volumes=(*volumes, *find_directories(pods, remembered)),
             zonal=node in self._zonal,
             unsafe_to_evict=any(pod.safe_to_evict is False and needs_eviction(pod) for pod in pods),
         )
@@ -84,6 +95,7 @@ class VolumeLocations:
             if any(self._is_zone(rule) and len(rule.values) == 1 for rule in rules):
                 self._zonal |= matching
             return
+        self._claims[volume.name] = volume.claim
         for name in self._find_nodes_with_data(volume, rules, matching):
             self._on_node.setdefault(name, []).append(volume)
 

@@ -1,5 +1,6 @@
 """Converts pods and their disruption budgets."""
 
+import posixpath
 import re
 from collections import Counter
 from collections.abc import Iterable
@@ -56,6 +57,7 @@ def pod_state(pod: Json) -> PodState:
     owner: Json = next((ref for ref in metadata.get("ownerReferences") or () if ref.get("controller")), {})
     required = get_map(spec, "affinity", "nodeAffinity", _REQUIRED)
     unscheduled = _unschedulable_condition(pod)
+    host_paths, disposable_paths = find_host_paths(pod)
     return PodState(
         namespace=metadata["namespace"],
         name=metadata["name"],
@@ -84,7 +86,8 @@ def pod_state(pod: Json) -> PodState:
         workload=_find_workload(pod, owner),
         not_ready=_why_not_ready(pod),
         pinned=_is_pinned(metadata),
-        host_path=_find_writable_host_path(spec),
+        host_paths=host_paths,
+        disposable_paths=disposable_paths,
         grace_seconds=spec.get("terminationGracePeriodSeconds", 30),
     )
 
@@ -161,17 +164,28 @@ def _why_not_ready(pod: Json) -> str:
     return f"its phase is {status.get('phase') or 'Pending'}"
 
 
-def _find_writable_host_path(spec: Json) -> str:
-    """Return the first hostPath that is mounted writable, except sockets and character devices, or ""."""
-    mounts = [
-        mount for container in get_list(spec, "containers") for mount in get_list(container, "volumeMounts")
-    ]
-    writable = {mount["name"] for mount in mounts if not mount.get("readOnly")}
-    for volume in get_list(spec, "volumes"):
-        source = get_map(volume, "hostPath")
-        if volume["name"] in writable and source and source.get("type") not in ("Socket", "CharDevice"):
-            return str(source["path"])
-    return ""
+def find_host_paths(pod: Json) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    """Return `PodState.host_paths` and `disposable_paths`.
+
+    Left out are sockets, character devices, what only an init container mounts, and the control plane's
+    static pods, whose data is in the backups.
+    """
+    metadata, spec = pod["metadata"], get_map(pod, "spec")
+    sources = {one["name"]: one["hostPath"] for one in get_list(spec, "volumes") if one.get("hostPath")}
+    annotations = get_map(metadata, "annotations")
+    is_control_plane = get_map(metadata, "labels").get("tier") == "control-plane"
+    if not sources or (is_control_plane and _MIRROR_ANNOTATION in annotations):
+        return (), ()
+    sidecars = [one for one in get_list(spec, "initContainers") if one.get("restartPolicy") == "Always"]
+    safe, kept, disposable = _list_safe_volumes(annotations), set[str](), set[str]()
+    for container in (*get_list(spec, "containers"), *sidecars):
+        for mount in get_list(container, "volumeMounts"):
+            source = sources.get(mount["name"])
+            if source and not mount.get("readOnly") and source.get("type") not in ("Socket", "CharDevice"):
+                below = mount.get("subPath") or mount.get("subPathExpr") or ""
+                path = posixpath.normpath("/" + f"{source['path']}/{below}".lstrip("/"))
+                (disposable if mount["name"] in safe else kept).add(path)
+    return tuple(sorted(kept)), tuple(sorted(disposable))
 
 
 def _effective_requests(spec: Json) -> dict[str, int]:
@@ -269,13 +283,17 @@ def _claims(metadata: Json, spec: Json) -> tuple[str, ...]:
 
 def _find_local_data(annotations: Json, spec: Json) -> str:
     """Describe the first volume with data on the Node, ignoring memory volumes, which any restart loses."""
-    safe = {name.strip() for name in annotations.get(SAFE_LOCAL_VOLUMES, "").split(",")}
+    safe = _list_safe_volumes(annotations)
     for volume in get_list(spec, "volumes"):
         in_memory = get_map(volume, "emptyDir").get("medium") == "Memory"
         kind = next((kind for kind in ("emptyDir", "hostPath") if volume.get(kind) is not None), "")
         if kind and not in_memory and volume["name"] not in safe:
             return f"{kind} {volume['name']}"
     return ""
+
+
+def _list_safe_volumes(annotations: Json) -> set[str]:
+    return {name.strip() for name in annotations.get(SAFE_LOCAL_VOLUMES, "").split(",")}
 
 
 def _first_match(expression: re.Pattern[str], text: str) -> str:

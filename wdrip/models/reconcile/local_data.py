@@ -1,0 +1,56 @@
+"""The data that exists only on one machine, as a pass observes it and as the memory retains it."""
+
+from wdrip.models.base.text import Text
+from wdrip.models.base.workflow_state import WorkflowState
+
+
+class LocalVolume(WorkflowState):
+    """Data that exists only on one Node: a PersistentVolume, or a `hostPath` in a pod's own spec."""
+
+    name: str
+    """The name of the PersistentVolume, or the path."""
+    claim: str = ""
+    """`namespace/name` of the PersistentVolumeClaim; empty for a path."""
+    pods: tuple[str, ...] = ()
+    """`namespace/name` of the pods that use it on that Node now."""
+    by_mount: bool = False
+    """True if only a pod's mount ties the volume to the Node, as for a hostPath without node affinity."""
+    writer: str = ""
+    """For a path, `namespace/name` of the last pod that was seen to mount it."""
+    lost: bool = False
+    """True if a recovery has restored a state of the cluster that may lack the PersistentVolume."""
+
+    @property
+    def is_directory(self) -> bool:
+        """True for a `hostPath` in a pod's own spec, which may also be a file or a block device."""
+        return not self.claim
+
+    @property
+    def is_lasting(self) -> bool:
+        """True if no object stands for the data, so that only a user's consent releases its machine."""
+        return self.is_directory or self.lost
+
+    def describe(self) -> str:
+        """Return e.g. `claim shop/data-db-0 of pod db-0`, or `hostPath /srv/db of pod shop/db-0`."""
+        if self.is_directory:
+            return f"hostPath {self.name} of pod {self.writer}"
+        if self.lost:
+            return f"claim {self.claim} from before a recovery"
+        pod = f" of pod {self.pods[0].partition('/')[2]}" if self.pods else ""
+        return f"claim {self.claim}{pod}"
+
+    def describe_with_name(self) -> str:
+        """Like `describe`, but name the PersistentVolume too: `pv-1 (claim shop/data-db-0 of pod db-0)`."""
+        return f"{self.name} ({self.describe()})" if self.claim and self.name else self.describe()
+
+
+class NodeData(WorkflowState):
+    """What ties workloads to one Node."""
+
+    volumes: tuple[LocalVolume, ...] = ()
+    unknown: Text = ""
+    """Why the volumes could not be read; empty if they were. `volumes` then has only remembered ones."""
+    zonal: bool = False
+    """True if a volume can be used only in this Node's zone, such as a cloud disk."""
+    unsafe_to_evict: bool = False
+    """True if one of its pods has the annotation SAFE_TO_EVICT with the value `false`."""

@@ -1,0 +1,81 @@
+"""What the memory retains about the local data of each machine.
+
+Pods can be evicted, Nodes deleted and etcd restored to an earlier state, while the data stays on the machine.
+"""
+
+from collections.abc import Collection, Iterable, Sequence
+
+from wdrip.models.observation.cluster import ClusterObservation
+from wdrip.models.observation.workload import LocalVolume, PodState
+from wdrip.models.reconcile.memory import Memory
+from wdrip.planning.facts.topology import instance_of
+from wdrip.planning.workloads.host_paths import find_directories, is_job
+
+MAX_VOLUMES = 10
+"""Of each kind that `_select_to_remember` limits, for each machine. One is enough to hold it."""
+
+MAX_ABSENT = 200
+"""For how many machines that ECS does not list the data is remembered. ECS may omit one by mistake."""
+
+
+def note_pods(remembered: Sequence[LocalVolume], pods: Sequence[PodState]) -> tuple[LocalVolume, ...]:
+    """Return a Node's remembered volumes, with the directories and claims that these pods on it mount.
+
+    A new claim counts as local, and has no volume's name, until `VolumeLocations.find_data` has looked it up.
+    """
+    known = [volume for volume in remembered if not volume.is_directory]
+    mounted = {f"{pod.namespace}/{claim}" for pod in pods for claim in pod.claims}
+    new = sorted(mounted.difference(volume.claim for volume in known))
+    directories = find_directories((pod for pod in pods if not is_job(pod)), remembered)
+    return (*known, *(LocalVolume(name="", claim=claim, by_mount=True) for claim in new), *directories)
+
+
+def update_local_data(
+    memory: Memory, observation: ClusterObservation, machines: Collection[str]
+) -> dict[str, tuple[LocalVolume, ...]]:
+    """Return `Memory.local_data`. machines: the instance ids in `Memory.machines`."""
+    # The directories come from `mounts` alone, because `node_data` has those of running Jobs too.
+    observed = {
+        node: (
+            *(volume for volume in data.volumes if not volume.is_directory),
+            *(volume for volume in memory.local_data.get(node, ()) if volume.is_directory),
+        )
+        for node, data in observation.node_data.items()
+        if not data.unknown
+    }
+    changed = {
+        node: _select_to_remember(volumes) for node, volumes in (observed | observation.mounts).items()
+    }
+    entries = memory.local_data | changed
+    existing = {*machines, *(machine.instance_id for machine in observation.retired)}
+    present = {node: volumes for node, volumes in entries.items() if instance_of(node) in existing}
+    absent = [(node, volumes) for node, volumes in entries.items() if volumes and node not in present]
+    # The absent ones come first, so that they stay in the order in which they disappeared.
+    return dict(absent[-MAX_ABSENT:]) | present
+
+
+def mark_restored(memory: Memory) -> dict[str, tuple[LocalVolume, ...]]:
+    """Return `Memory.local_data` for a cluster whose etcd was restored, and may lack any PersistentVolume."""
+    return {
+        node: tuple(one.model_copy(update={"lost": bool(one.claim and one.name)}) for one in volumes)
+        for node, volumes in memory.local_data.items()
+    }
+
+
+def list_machines_with_data(memory: Memory) -> set[str]:
+    """Return the instance ids of the machines that were last seen with local data."""
+    return {instance_of(node) for node, volumes in memory.local_data.items() if volumes}
+
+
+def _select_to_remember(volumes: Iterable[LocalVolume]) -> tuple[LocalVolume, ...]:
+    """Limit the volumes, and leave out their pods.
+
+    Each claim that only a mount locates is kept, since nothing could bring it back once the others are gone.
+    Their number is limited by the cluster's PersistentVolumes.
+    """
+    kinds: dict[tuple[bool, bool], list[LocalVolume]] = {}
+    for volume in volumes:
+        alike = kinds.setdefault((volume.is_directory, volume.lost), [])
+        if len(alike) < MAX_VOLUMES or (volume.by_mount and not volume.is_lasting):
+            alike.append(volume.model_copy(update={"pods": ()}))
+    return tuple(volume for kind in sorted(kinds) for volume in kinds[kind])

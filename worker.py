@@ -305,7 +305,7 @@ async def connect(config: WdripConfig, environment: Mapping[str, str]) -> Client
         return await temporal.connect(config, **options)
     metrics = MetricsServer(address, METRICS_ADDRESS)
     client = await temporal.connect(config, **options, runtime=metrics.runtime)
-    metrics.start(client)
+    await metrics.start(client)
     return client
 
 

@@ -92,7 +92,7 @@ async def main(count: int, idle_seconds: int) -> None:
         metrics = _free_address()
         server = MetricsServer(metrics, "the address of the metrics")
         client = await Client.connect(target, data_converter=pydantic_data_converter, runtime=server.runtime)
-        server.start(client)
+        await server.start(client)
         stages = [Stage(client, name=f"fleet-{number}", queue=names.TASK_QUEUE) for number in range(count)]
         folder = cleanup.enter_context(tempfile.TemporaryDirectory())
         activities = _Activities(stages, cas, MemoryCloud(Path(folder)))

@@ -7,7 +7,10 @@ import re
 import threading
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from dataclasses import dataclass
 from typing import NamedTuple
+
+from prometheus_client import Metric, generate_latest
 
 from wdrip import names
 from wdrip.models.cluster.record import Phase
@@ -18,7 +21,6 @@ MAX_AGE_SECONDS = 600
 """Twice the time between the passes of an idle cluster."""
 
 _OF_A_CLUSTER = re.compile(r'wdrip_(?P<etcd>etcd_)?\w+\{(?:.*,)?cluster="(?P<cluster>[^"]*)"')
-_ESCAPES = str.maketrans({"\\": r"\\", '"': r"\"", "\n": r"\n"})
 
 
 class _Entry(NamedTuple):
@@ -75,8 +77,11 @@ def render_page(
         if latest := observations.get(cluster):
             samples += latest
             observed.add(cluster.name)
+    # The SDK's lines are passed on as text: prometheus_client's parser would add `_total` to its counters.
     managed = {cluster.name for cluster in clusters if cluster.managed}
-    return "\n".join([*_drop_obsolete(from_sdk, managed, observed), *_format(samples), ""])
+    return "\n".join(
+        [*_drop_obsolete(from_sdk, managed, observed), generate_latest(_Gauges(samples)).decode()]
+    )
 
 
 def _drop_obsolete(page: str, managed: Collection[str], observed: Collection[str]) -> Iterator[str]:
@@ -91,14 +96,14 @@ def _drop_obsolete(page: str, managed: Collection[str], observed: Collection[str
             yield line
 
 
-def _format(samples: Iterable[Sample]) -> Iterator[str]:
-    """Yield the lines of Prometheus's text format for the samples, grouped by metric."""
-    by_metric: dict[str, list[str]] = {}
-    for metric, value, labels in samples:
-        pairs = ",".join([f'{key}="{text.translate(_ESCAPES)}"' for key, text in labels.items()])
-        series = f"{metric}{{{pairs}}}" if pairs else metric
-        by_metric.setdefault(metric, []).append(f"{series} {value:.15g}")
-    for metric, lines in by_metric.items():
-        yield f"# HELP {metric} {DESCRIPTIONS[metric]}"
-        yield f"# TYPE {metric} gauge"
-        yield from lines
+@dataclass
+class _Gauges:
+    """Presents samples to prometheus_client as a collector."""
+
+    samples: Iterable[Sample]
+
+    def collect(self) -> Iterable[Metric]:
+        gauges = {name: Metric(name, description, "gauge") for name, description in DESCRIPTIONS.items()}
+        for name, value, labels in self.samples:
+            gauges[name].add_sample(name, dict(labels), value)
+        return [gauge for gauge in gauges.values() if gauge.samples]

@@ -5,18 +5,13 @@ Temporal's SDK serves its own metrics on a loopback port. This server adds the c
 
 import asyncio
 import socket
-import threading
 import time
 from collections.abc import Awaitable, Callable, Mapping
-from contextlib import closing, suppress
 from functools import partial
-from http import HTTPStatus
-from http.client import HTTPConnection, HTTPException
-from http.server import BaseHTTPRequestHandler
 from logging import getLogger
-from socketserver import ThreadingTCPServer
-from typing import Any
 
+from aiohttp import ClientError, ClientTimeout, request, web
+from prometheus_client import CONTENT_TYPE_PLAIN_0_0_4
 from temporalio.runtime import PrometheusConfig, Runtime, TelemetryConfig
 from temporalio.service import RPCError
 
@@ -37,7 +32,7 @@ _log = getLogger(__name__)
 
 _PASS_DELAY_BUCKETS = (1.0, 5.0, 10.0, 30.0, 60.0, 120.0, 300.0)
 """Buckets of the histogram of pass delays, in seconds."""
-_TIMEOUT_SECONDS = 3 * WAIT_SECONDS
+_TIMEOUT = ClientTimeout(total=WAIT_SECONDS)
 _LOOPBACK = "127.0.0.1"
 
 
@@ -98,60 +93,31 @@ class MetricsServer:
         )
         self.runtime = Runtime(telemetry=TelemetryConfig(metrics=metrics))
 
-    def start(self, service: HasService) -> None:
-        """Serve in a thread. Call it on the client's event loop. Raises InvalidInput if it cannot listen."""
-        self._loop = asyncio.get_running_loop()
+    async def start(self, service: HasService) -> None:
+        """Serve on the client's event loop. Raises InvalidInput if it cannot listen."""
         self._clusters = ClusterCache(partial(list_clusters, service))
+        application = web.Application()
+        application.router.add_get("/metrics", self._serve_page)
+        # A line for each scrape would flood the worker's log.
+        runner = web.AppRunner(application, access_log=None)
+        await runner.setup()
         try:
-            server = _Server(self._address, self)
+            await web.TCPSite(runner, *self._address).start()
         except OSError as error:
             problem = f"cannot listen on port {self._address[1]} of {self._address[0]}: {error.strerror}"
             raise InvalidInput(self._setting, problem, "choose a free port of this machine") from error
         OBSERVATIONS.enabled = True
-        threading.Thread(target=server.serve_forever, name="metrics", daemon=True).start()
 
-    def read_page(self) -> str:
-        """Return the metrics page. Raises TimeoutError if the event loop hangs, so that the scrape fails."""
-        listing = asyncio.run_coroutine_threadsafe(self._clusters.read(), self._loop)
-        with closing(HTTPConnection(_LOOPBACK, self._sdk_port, timeout=_TIMEOUT_SECONDS)) as sdk:
-            sdk.request("GET", "/metrics")
-            from_sdk = sdk.getresponse().read().decode()
-        clusters = listing.result(_TIMEOUT_SECONDS)
-        return render_page(from_sdk, clusters, self._clusters.listed_at, OBSERVATIONS)
-
-
-class _Server(ThreadingTCPServer):
-    allow_reuse_address = daemon_threads = True
-
-    def __init__(self, address: tuple[str, int], metrics: MetricsServer) -> None:
-        self.address_family = socket.AF_INET6 if ":" in address[0] else socket.AF_INET
-        self.metrics = metrics
-        super().__init__(address, _Handler)
-
-
-class _Handler(BaseHTTPRequestHandler):
-    server: _Server
-    timeout = _TIMEOUT_SECONDS
-
-    def handle(self) -> None:
-        """Handle the request, without a traceback if the client disconnects."""
-        with suppress(ConnectionError):
-            super().handle()
-
-    def do_GET(self) -> None:
-        if self.path.partition("?")[0] != "/metrics":
-            self.send_error(HTTPStatus.NOT_FOUND, explain="The metrics are at /metrics")
-            return
+    async def _serve_page(self, _: web.Request) -> web.Response:
         try:
-            page = self.server.metrics.read_page().encode()
-        except (OSError, HTTPException) as error:
-            self.send_error(HTTPStatus.SERVICE_UNAVAILABLE, explain=repr(error))
-            return
-        self.send_response(HTTPStatus.OK)
-        self.send_header("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
-        self.send_header("Content-Length", str(len(page)))
-        self.end_headers()
-        self.wfile.write(page)
-
-    def log_message(self, *_: Any, **__: Any) -> None:
-        """Log nothing: a line for each scrape would flood the worker's log."""
+            async with request(
+                "GET", f"http://{_LOOPBACK}:{self._sdk_port}/metrics", timeout=_TIMEOUT
+            ) as sdk:
+                from_sdk = await sdk.text()
+        except (ClientError, TimeoutError) as error:
+            raise web.HTTPServiceUnavailable(text=repr(error)) from error
+        clusters = await self._clusters.read()
+        page = await asyncio.to_thread(
+            render_page, from_sdk, clusters, self._clusters.listed_at, OBSERVATIONS
+        )
+        return web.Response(body=page.encode(), headers={"Content-Type": CONTENT_TYPE_PLAIN_0_0_4})

@@ -16,7 +16,7 @@ from wdrip.models.cluster.reference import ListedCluster
 from wdrip.planning.events.metrics import Sample
 
 K8S = ListedCluster("k8s", uid="uid-1", region="cn-hangzhou", phase="Running")
-HEALTHY = 'wdrip_cluster_healthy{cluster="k8s"} 1'
+HEALTHY = 'wdrip_cluster_healthy{cluster="k8s"} 1.0'
 ETCD = 'wdrip_etcd_full{activity_type="reconcile_pass",cluster="k8s",namespace="default"} 1'
 BACKUP = 'wdrip_last_good_backup_timestamp_seconds{cluster="k8s"} 7'
 OTHERS = ["# TYPE wdrip_etcd_full gauge", 'wdrip_throttled_calls{region="r"} 3', "temporal_request 5"]
@@ -46,7 +46,7 @@ def render(observations, *listed):
 
 
 def test_an_observed_cluster_has_all_its_series(observations):
-    listed = "wdrip_clusters_listed_timestamp_seconds 1800000000.5"
+    listed = "wdrip_clusters_listed_timestamp_seconds 1.8000000005e+09"
     assert {HEALTHY, ETCD, BACKUP, listed, *OTHERS} <= set(render(observations, K8S))
 
 
@@ -58,7 +58,7 @@ def test_a_deleted_cluster_has_no_series(observations):
 
 def test_an_unmanaged_cluster_has_only_the_series_that_says_so(observations):
     page = render(observations, replace(K8S, managed=False, operation="ApprovalNeeded"))
-    assert [line for line in page if "k8s" in line] == ['wdrip_cluster_managed{cluster="k8s"} 0']
+    assert [line for line in page if "k8s" in line] == ['wdrip_cluster_managed{cluster="k8s"} 0.0']
 
 
 @pytest.mark.parametrize("change", [{"uid": "created-again"}, {"phase": "Recovering"}])
@@ -70,7 +70,7 @@ def test_the_series_expire_when_other_workers_run_the_passes(observations, clock
     clock.now += MAX_AGE_SECONDS
     page = render(observations, K8S)
     assert {HEALTHY, ETCD}.isdisjoint(page)
-    assert 'wdrip_cluster_managed{cluster="k8s"} 1' in page
+    assert 'wdrip_cluster_managed{cluster="k8s"} 1.0' in page
 
     observations.put("other", "uid-2", [])
     assert list(observations._entries) == ["other"]
@@ -78,7 +78,7 @@ def test_the_series_expire_when_other_workers_run_the_passes(observations, clock
 
 def test_a_label_cannot_break_the_page(observations):
     page = render(observations, ListedCluster('a"} 1\nb\\'))
-    assert r'wdrip_cluster_managed{cluster="a\"} 1\nb\\"} 1' in page
+    assert r'wdrip_cluster_managed{cluster="a\"} 1\nb\\"} 1.0' in page
 
 
 class Temporal:
@@ -128,4 +128,4 @@ async def test_a_port_that_is_in_use_names_the_setting():
     with socket.create_server(("127.0.0.1", 0)) as used:
         server = MetricsServer(f"127.0.0.1:{used.getsockname()[1]}", "SETTING")
         with pytest.raises(InvalidInput, match=r"SETTING: cannot listen on port .* in use"):
-            server.start(None)
+            await server.start(None)

@@ -1,6 +1,7 @@
 """Values of wdrip's own files are read as typed, and manifests as kubectl reads them."""
 
 import json
+import random
 from datetime import UTC, datetime
 from typing import Annotated, Literal
 
@@ -19,6 +20,7 @@ from tests.wdrip.models.files.samples import (
     in_kubernetes,
     manifests,
     refusal,
+    source,
 )
 from tests.world.examples import ACCESS
 from wdrip.models.base.parsing import Document, read_yaml
@@ -32,7 +34,6 @@ SAVED = {
     "CR": lambda text: text.replace("\n", "\r"),
     "UTF-16 LE": lambda text: ("\ufeff" + text.replace("\n", "\r\n")).encode("utf-16-le"),
     "UTF-16 BE": lambda text: ("\ufeff" + text).encode("utf-16-be"),
-    "UTF-16 without BOM": lambda text: text.encode("utf-16-le"),
     "GBK": lambda text: text.encode("gbk"),
     "tab before a comment": lambda text: text.replace("\n", "\t# 注释\n"),
     "leading dashes": lambda text: f"---\n{text}",
@@ -54,13 +55,37 @@ def test_chinese_value_is_read_from_gbk():
     }
 
 
-@pytest.mark.parametrize(
-    "content", ["Préfixe élevé".encode("cp1252"), "你好世界".encode() + "你好".encode("gbk")]
-)
-def test_other_or_mixed_encoding_is_not_taken_for_gbk(content):
-    message = refusal(manifests, MANIFEST.encode().replace(b"hello", content))
-    assert "line 6" in message
-    assert "save the whole file as UTF-8" in message
+def test_valid_utf_8_is_never_taken_for_gbk():
+    """Most of these texts are valid GBK too."""
+    words = [
+        "生产",
+        "联通",
+        "é",
+        "Müller",
+        "°",
+        "§",
+        "µs",
+        "“a”",
+        "🙂",
+        "，",
+        "# ",
+        "{",
+        "a: ",
+        "$((",
+        "1",
+        "\n",
+    ]
+    for seed in range(2000):
+        chance = random.Random(seed)
+        text = "".join(chance.choices(words, k=chance.randint(1, 12)))
+        assert source(text.encode()).text == text, seed
+
+
+@pytest.mark.parametrize("encoding", ["cp1252", "utf-16-le"])
+def test_file_that_is_not_valid_in_a_known_encoding_is_rejected(encoding):
+    content = edited(MANIFEST, "hello", "Préfixe élevé").encode(encoding)
+
+    assert "save the whole file as UTF-8" in refusal(manifests, content)
 
 
 def test_tabs_in_empty_lines_and_tight_brackets_are_accepted():

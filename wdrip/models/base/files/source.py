@@ -1,24 +1,17 @@
 """The text of a user's file, in whichever encoding an editor saved it."""
 
-import codecs
 import re
 from dataclasses import dataclass
 from pathlib import Path
 from typing import BinaryIO, Self
 
+from charset_normalizer import from_bytes
+
 from wdrip.errors import InvalidInput
 
-_BOMS = (
-    (codecs.BOM_UTF8, "utf-8"),
-    (codecs.BOM_UTF32_LE, "utf-32-le"),
-    (codecs.BOM_UTF32_BE, "utf-32-be"),
-    (codecs.BOM_UTF16_LE, "utf-16-le"),
-    (codecs.BOM_UTF16_BE, "utf-16-be"),
-)
-_CHINESE = "gb18030"
-"""Includes GBK, which Chinese Windows calls ANSI."""
+_ENCODINGS = ["utf_8", "utf_16", "utf_32", "gb18030"]
+"""GB18030 includes GBK, which Chinese Windows calls ANSI."""
 
-_SAMPLE_BYTES = 100_000
 _NOT_PRINTABLE = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x84\x86-\x9f\ud800-\udfff\ufffe\uffff]")
 """The characters that YAML allows only as escapes."""
 
@@ -64,8 +57,7 @@ class Source:
     text: str
     """With `\\n` for every line end, and without byte order marks."""
     limits: Limits = SETTINGS
-    encoding: str = "utf-8"
-    bom: bytes = b""
+    encoding: str = "utf_8"
     newline: str = "\n"
 
     @classmethod
@@ -77,11 +69,17 @@ class Source:
     @classmethod
     def read_stream(cls, stream: BinaryIO, name: str, limits: Limits = SETTINGS) -> Self:
         content = _read_within_limit(stream, name, limits)
-        bom, encoding = next((found for found in _BOMS if content.startswith(found[0])), (b"", ""))
-        text, encoding = _decode(content[len(bom) :], encoding, name)
+        # These options turn the statistics off, which take some valid UTF-8 files for GB18030.
+        found = from_bytes(
+            content, cp_isolation=_ENCODINGS, steps=1, chunk_size=1, threshold=100, preemptive_behaviour=False
+        ).best()
+        if found is None:
+            raise InvalidInput(name, "is not text in UTF-8, UTF-16 or GBK", "save the whole file as UTF-8")
+        text = str(found)
+        encoding = "utf_8_sig" if found.bom and found.encoding == "utf_8" else found.encoding
         # With mixed line ends, the majority decides.
         newline = "\r\n" if 2 * text.count("\r\n") > text.count("\n") else "\n"
-        return cls(name, _normalize(text, name), limits, encoding, bom, newline)
+        return cls(name, _normalize(text, name), limits, encoding, newline)
 
     @classmethod
     def of_text(cls, text: str, name: str, limits: Limits = SETTINGS) -> Self:
@@ -90,7 +88,7 @@ class Source:
         return cls(name, _normalize(text, name), limits)
 
     def encode(self, text: str) -> bytes:
-        return self.bom + text.replace("\n", self.newline).encode(self.encoding)
+        return text.replace("\n", self.newline).encode(self.encoding)
 
 
 def _read_within_limit(stream: BinaryIO, name: str, limits: Limits) -> bytes:
@@ -104,40 +102,6 @@ def _read_within_limit(stream: BinaryIO, name: str, limits: Limits) -> bytes:
     return b"".join(pieces)
 
 
-def _decode(content: bytes, encoding: str, name: str) -> tuple[str, str]:
-    """Return the text and its encoding. If `encoding` is empty, detect UTF-8, UTF-16 or GBK."""
-    declared = bool(encoding)
-    if not declared:
-        # Like YAML itself, expect a first character that is ASCII. In UTF-16, one of its bytes is zero.
-        zero_position = content.find(b"\0", 0, 2)
-        encoding = {0: "utf-16-be", 1: "utf-16-le"}.get(zero_position, "utf-8")
-    try:
-        return content.decode(encoding), encoding
-    except UnicodeDecodeError as error:
-        before = content[: error.start].decode(encoding, errors="replace")
-        sample = content[max(error.start - _SAMPLE_BYTES, 0) : error.start + _SAMPLE_BYTES]
-    if not declared and encoding == "utf-8" and _looks_like_gbk(sample):
-        try:
-            return content.decode(_CHINESE), _CHINESE
-        except UnicodeDecodeError:
-            pass
-    line = before.count("\n") + 1
-    problem = f"line {line} has bytes that are not text in the file's encoding (UTF-8, UTF-16 or GBK)"
-    raise InvalidInput(name, problem, "save the whole file as UTF-8")
-
-
-def _looks_like_gbk(sample: bytes) -> bool:
-    """True if, read as GBK, two thirds of the non-ASCII characters are common. Other encodings give fewer."""
-    as_utf8 = sample.decode(errors="replace")
-    # More Chinese characters than errors: this is UTF-8 with a few damaged bytes.
-    if len(re.findall("[\u4e00-\u9fff]", as_utf8)) > as_utf8.count("\ufffd"):
-        return False
-    non_ascii = re.sub("[\x00-\x7f]", "", sample.decode(_CHINESE, errors="ignore"))
-    # GB2312 has only the common characters, in two bytes each.
-    common = len(non_ascii.encode("gb2312", errors="ignore")) // 2
-    return 3 * common >= 2 * len(non_ascii)
-
-
 def _normalize(text: str, name: str) -> str:
     """Prepare text for the YAML parser: unify line ends, and reject control characters."""
     # Concatenated files have a byte order mark at the start of each. DOS tools end a file with Ctrl-Z.
@@ -146,7 +110,7 @@ def _normalize(text: str, name: str) -> str:
     if match := _NOT_PRINTABLE.search(text):
         line = text.count("\n", 0, match.start()) + 1
         problem = f"line {line} has the control character U+{ord(match[0]):04X}"
-        raise InvalidInput(name, problem, "remove it, or check that this is a text file")
+        raise InvalidInput(name, problem, "remove it, or save the file as UTF-8")
     return _json_as_yaml(text) if _NEXT_OBJECT.match(text) else text
 
 

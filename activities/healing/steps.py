@@ -86,10 +86,8 @@ class MachineSteps:
                 for replacement in task.act.target.heirs:
                     carry_over(api, name, replacement)
                 # On another Node, a pod would not start, or would start on an empty hostPath directory.
-                # So pods with local data are not evicted, unless a user requested the removal.
-                user_requested = task.act.target.ordered
-                keep = () if user_requested else list_pods_with_data(api, name)
-                result = drain(api, name, policy, None, keep)
+                # So pods with local data are not evicted.
+                result = drain(api, name, policy, None, list_pods_with_data(api, name))
             except WdripError as error:
                 if extract_refusal(error) is None:
                     raise
@@ -221,10 +219,7 @@ class MachineSteps:
             if target.held_for:
                 return hold_master(ecs, api, machine, target.held_for)
             try:
-                mounts = recall_mounts(self._clients, task.cluster)
-                data_loss_note = check_local_volumes(
-                    api, machine, user_requested=target.ordered, mounts=mounts
-                )
+                data_loss_note = check_local_volumes(self._clients, task.record, api, machine)
             except WdripError:
                 if machine.role != names.ROLE_MASTER:
                     raise
@@ -287,6 +282,7 @@ class MachineSteps:
         machine, mounts = self._require_machine(task), recall_mounts(self._clients, task.cluster)
         with cluster_api(self._clients, task.record) as api:
             try:
+                check_local_volumes(self._clients, task.record, api, machine)
                 drain_working_master(api, machine, task.act.target, MASTER_DRAIN, mounts)
             except TemporaryError as error:
                 # If the API server is down, this check raises, and Temporal retries the activity. Any other
@@ -300,13 +296,12 @@ class MachineSteps:
         for machine in find_retired(ecs, task.record, [target.instance_id]):
             if machine.hold:
                 with cluster_api(self._clients, task.record) as api:
-                    return release(ecs, api, task.record, machine, user_requested=target.ordered)
+                    return release(ecs, api, task.record, machine)
         return ""
 
     def _check_local_volumes(self, task: StepCall, machine: MachineState) -> str:
-        mounts = recall_mounts(self._clients, task.cluster)
         with cluster_api(self._clients, task.record) as api:
-            return check_local_volumes(api, machine, user_requested=task.act.target.ordered, mounts=mounts)
+            return check_local_volumes(self._clients, task.record, api, machine)
 
     def _desired_disk_gigabytes(self, task: StepCall, machine: MachineState) -> int:
         """Return the system disk size that the machine's pool, or else the cluster, specifies."""

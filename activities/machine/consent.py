@@ -1,12 +1,15 @@
 """The last check before a machine or its system disk is destroyed."""
 
-from collections.abc import Iterable, Mapping, Sequence
-from types import MappingProxyType
+from collections.abc import Iterable
 
-from activities.machine.local_data import read_node_data
+from activities.machine.local_data import read_node_data, recall_mounts
+from activities.machine.lookup import find_machine
+from activities.store.memory import read_memory
+from activities.support.clients import Clients
 from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.clients.kubernetes.objects.custom_resources import node_pool_state
-from wdrip.errors import PermanentError
+from wdrip.errors import PermanentError, WdripError
+from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import MachineState
 from wdrip.planning.workloads.consent import describe_deleted, describe_hold, may_destroy
 
@@ -24,27 +27,33 @@ def list_local_claims(api: ClusterApi, node: str, mounted_before: Iterable[str])
 
 
 def check_local_volumes(
-    api: ClusterApi,
-    machine: MachineState,
-    *,
-    user_requested: bool,
-    mounts: Mapping[str, Sequence[str]] = MappingProxyType({}),
+    clients: Clients, record: ClusterRecord, api: ClusterApi, machine: MachineState
 ) -> str:
     """Describe the machine's local volumes. Raises MachineHeldError if their loss lacks a user's consent.
 
     Call it immediately before the machine or its system disk is deleted.
-    user_requested: a user has asked for the removal, which counts as consent.
-    mounts: the result of `recall_mounts`.
     """
     if not machine.private_ip:
         return ""
-    data = read_node_data(api, machine.node_name, mounts.get(machine.node_name, ()))
-    if not user_requested and not may_destroy(machine, data, None):
-        node = api.node(machine.node_name)
-        if node is None and data.unknown:
-            # The machine has never joined, or a user has deleted its Node.
-            return ""
-        pool = api.node_pool(machine.node_pool) if machine.node_pool else None
-        if not may_destroy(machine, data, node, node_pool_state(pool).spec if pool else None):
-            raise MachineHeldError(describe_hold("NAME", machine, data, node))
+    name = machine.node_name
+    data = read_node_data(api, name, recall_mounts(clients, record.key).get(name, ()))
+    if may_destroy(machine, data, None) and not machine.delete_local_volumes:
+        return ""
+    node = api.node(name)
+    if node is None and not data.volumes and not _may_have_joined(clients, record, machine):
+        return ""
+    # Read the tag again, because a user may have given or withdrawn consent during a long drain.
+    current = find_machine(clients.ecs(record.provider), record, machine.instance_id) or machine
+    pool = api.node_pool(machine.node_pool) if machine.node_pool else None
+    if not may_destroy(current, data, node, node_pool_state(pool).spec if pool else None):
+        raise MachineHeldError(describe_hold(record.name, machine, data, node))
     return describe_deleted(data)
+
+
+def _may_have_joined(clients: Clients, record: ClusterRecord, machine: MachineState) -> bool:
+    """False only if the memory shows that the machine has never had a Node, and so has run no pod."""
+    try:
+        loaded = read_memory(clients, record.key)
+    except WdripError:
+        return True
+    return loaded.document is None or machine.instance_id in loaded.memory.joined

@@ -244,7 +244,9 @@ def _classify(instances: Sequence[Instance], record: ClusterRecord) -> LookupRes
 
 
 def _select_in_service(instances: Sequence[Instance], record: ClusterRecord) -> tuple[MachineState, ...]:
-    return tuple(_to_state(instance, record) for instance in instances if _is_in_service(instance, record))
+    return tuple(
+        to_machine_state(instance, record) for instance in instances if _is_in_service(instance, record)
+    )
 
 
 def _is_in_service(instance: Instance, record: ClusterRecord) -> bool:
@@ -259,7 +261,8 @@ def _role(instance: Instance) -> str:
     return role if role in (names.ROLE_MASTER, names.ROLE_WORKER) else ""
 
 
-def _to_state(instance: Instance, record: ClusterRecord) -> MachineState:
+def to_machine_state(instance: Instance, record: ClusterRecord) -> MachineState:
+    """Describe one of the cluster's instances. Its role is empty unless it is a master or a worker node."""
     tags = instance.tags
     role, pool = _role(instance), tags.get(names.TAG_NODE_POOL, "")
     has_role_tags = bool(pool) if role == names.ROLE_WORKER else bool(role)

@@ -7,7 +7,7 @@ from functools import partial
 
 from temporalio import activity
 
-from activities.machine.consent import check_local_volumes, list_local_claims
+from activities.machine.consent import list_local_claims
 from activities.machine.drain import (
     await_copies,
     check_last_replicas,
@@ -43,12 +43,11 @@ def drain_working_master(
 ) -> None:
     """Evict the master's pods, and wait until their workloads have as many Ready pods as before.
 
-    mounts: the result of `recall_mounts`.
+    The caller has checked that its local volumes may be deleted. mounts: the result of `recall_mounts`.
     Raises PermanentError if the master cannot be drained safely.
     """
     node = machine.node_name
-    check_local_volumes(api, machine, user_requested=target.ordered)
-    claims = set() if target.ordered else list_local_claims(api, node, mounts.get(node, ()))
+    claims = list_local_claims(api, node, mounts.get(node, ()))
     for replacement in target.heirs:
         carry_over(api, node, replacement)
     for _ in range(_MAX_ROUNDS):

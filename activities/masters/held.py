@@ -11,7 +11,7 @@ from wdrip.errors import PermanentError
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import MachineState, RetiredMachine
 from wdrip.planning.facts.subscriptions import why_subscription_holds
-from wdrip.planning.masters.held import NODE_LOST, make_hold_tag, why_still_held
+from wdrip.planning.masters.held import NODE_LOST, find_held_data, make_hold_tag, why_still_held
 from wdrip.planning.workloads.consent import describe_deleted
 
 
@@ -29,14 +29,11 @@ def hold_master(ecs: EcsClient, api: ClusterApi, machine: MachineState, held_for
 
 
 def hold_if_needed(
-    ecs: EcsClient, api: ClusterApi, machine: RetiredMachine, *, user_requested: bool
+    ecs: EcsClient, api: ClusterApi, machine: RetiredMachine, *, user_requested: bool = True
 ) -> RetiredMachine:
     """Read a retired machine's Node and volumes, and tag the machine as held if it must not be deleted.
 
-    A held machine is out of service, but is kept for its local data or its subscription. If its Node is
-    missing, its volumes are unknown, so it is held too. With `user_requested`, a missing Node instead means
-    that a user has deleted it to release the machine.
-
+    A held machine is out of service, but is kept for its local data or its subscription.
     Returns the updated machine. Raises the client's errors.
     """
     if not machine.node_name:
@@ -51,15 +48,13 @@ def hold_if_needed(
     return current
 
 
-def release(
-    ecs: EcsClient, api: ClusterApi, record: ClusterRecord, machine: RetiredMachine, *, user_requested: bool
-) -> str:
+def release(ecs: EcsClient, api: ClusterApi, record: ClusterRecord, machine: RetiredMachine) -> str:
     """Delete a held machine, unless a fresh check says to keep holding it. Return a note for the history."""
-    current = hold_if_needed(ecs, api, machine, user_requested=user_requested)
-    if why := why_still_held(current):
+    current = hold_if_needed(ecs, api, machine)
+    if why := why_still_held(current, record.name):
         return why
     delete_retired(ecs, record, (machine.instance_id,))
-    return describe_deleted(current.data)
+    return describe_deleted(find_held_data(current))
 
 
 def delete_retired(ecs: EcsClient, record: ClusterRecord, instance_ids: tuple[str, ...]) -> None:

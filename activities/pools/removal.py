@@ -171,9 +171,7 @@ class _Removal:
         return dict(zip(target.instance_ids, target.heirs, strict=False)).get(self.machine.instance_id, "")
 
     def _check_local_volumes(self) -> str:
-        user_requested = self.task.act.target.ordered or self.pool.deleting
-        mounts = recall_mounts(self.clients, self.task.cluster)
-        return check_local_volumes(self.api, self.machine, user_requested=user_requested, mounts=mounts)
+        return check_local_volumes(self.clients, self.task.record, self.api, self.machine)
 
     def _list_replicated_claims(self) -> set[str]:
         """Return the claims whose local volumes may be deleted only while the other replicas are Ready."""
@@ -403,7 +401,7 @@ def _read_and_plan_batch(api: ClusterApi, ecs: EcsClient, task: StepCall, pool: 
             predicted,
             pool.evicted,
             clock.now(),
-            loss_accepted=target.ordered,
+            ignores_pinned=target.ignores_pinned,
             policy=pool.spec.drain,
         )
 

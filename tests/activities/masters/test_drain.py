@@ -66,9 +66,16 @@ def drain(api, cloud, record, run, monkeypatch):
         for pod in api.pods if api.starts else ():
             pod["status"] = {"phase": "Running"}
 
-    def run_step(*, ordered: bool = False) -> Attempt:
+    def run_step(*, ignores_pinned: bool = False) -> Attempt:
         pauses.clear()
-        step = task(record, StepKind.DRAIN, instance_id="i-m1", heirs=(HEIR,), watched=True, ordered=ordered)
+        step = task(
+            record,
+            StepKind.DRAIN,
+            instance_id="i-m1",
+            heirs=(HEIR,),
+            watched=True,
+            ignores_pinned=ignores_pinned,
+        )
         return run(MachineSteps(cloud.clients()).drain, step).attempts[0]
 
     began = datetime.now(UTC)
@@ -108,10 +115,10 @@ def test_workload_that_was_broken_before_blocks_nothing(api, drain):
     assert (failure(drain()), api.list_pods(NODE)) == ("", [])
 
 
-def test_budget_is_not_overridden_even_by_an_order(api, drain):
+def test_budget_is_not_overridden_even_if_the_check_of_nodes_was_ignored(api, drain):
     api.add("web-1")
     api.budgets.append(budget_item("web", 0, app="web"))
-    detail = failure(drain(ordered=True))
+    detail = failure(drain(ignores_pinned=True))
     assert "PodDisruptionBudget default/web blocks default/web-1" in detail
     assert "onTimeout" not in detail
 
@@ -141,7 +148,7 @@ def test_replica_of_a_database_leaves_only_after_consent_and_is_not_waited_for(a
 
 def test_list_that_fails_ends_the_step_instead_of_delaying_all_others(api, drain, monkeypatch):
     monkeypatch.setattr(api, "list_volumes", fail_to_list)
-    assert failure(drain(ordered=True)) == "cannot list the volumes"
+    assert "it may have local data (cannot list the volumes)" in failure(drain())
 
 
 def test_replica_does_not_lose_its_volume_while_another_is_not_ready(api, drain):

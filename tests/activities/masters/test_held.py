@@ -48,7 +48,7 @@ class FormerMaster:
 
     def reconcile(self) -> Attempt | Wait:
         (decision,) = plan_held(self.observe())
-        return self.delete(ordered=decision.target.ordered) if isinstance(decision, Act) else decision
+        return self.delete() if isinstance(decision, Act) else decision
 
 
 @pytest.fixture
@@ -72,10 +72,9 @@ def test_held_machine_is_no_master_and_is_reported_with_claim_pod_and_command(ma
     ("release", "note"),
     [
         (give_consent, "deleted local volumes: pv-1 (claim default/data)"),
-        (lambda api: api.delete_node(NODE), "deleted local volumes: pv-1 (claim default/data)"),
         (lambda api: api.volumes.clear(), ""),
     ],
-    ids=["consent", "Node deleted", "volume deleted"],
+    ids=["consent", "volume deleted"],
 )
 def test_user_releases_a_held_machine(master, release, note):
     master.delete()
@@ -116,7 +115,7 @@ def test_machine_is_held_only_while_its_volumes_are_unknown(master, monkeypatch)
     assert not master.exists
 
 
-def test_node_that_wdrip_deleted_while_ecs_hid_the_machine_is_no_order(master):
+def test_node_that_wdrip_deleted_while_ecs_hid_the_machine_releases_nothing(master):
     master.delete()
     assert master.delete_node().outcome is Outcome.FAILED
     hidden = master.cloud.machines.machines.pop("i-m1")
@@ -127,8 +126,16 @@ def test_node_that_wdrip_deleted_while_ecs_hid_the_machine_is_no_order(master):
     assert "wdrip release c1 i-m1" in master.reconcile().message
 
 
-def test_ordered_deletion_names_the_volumes(master):
-    assert "pv-1" in master.delete(ordered=True).detail
+@pytest.mark.parametrize("held_first", [False, True])
+def test_machine_whose_node_is_deleted_is_held_until_it_has_the_tag(master, held_first):
+    if held_first:
+        master.delete()
+    master.cloud.api.delete_node(NODE)
+    master.delete()
+    master.cloud.api.pods.clear()
+    assert "`wdrip release c1 i-m1`" in master.reconcile().message
+    master.cloud.machines.tag_instances(["i-m1"], {names.TAG_DELETE_LOCAL_VOLUMES: "true"})
+    master.reconcile()
     assert not master.exists
 
 

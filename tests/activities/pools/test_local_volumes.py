@@ -1,4 +1,4 @@
-"""wdrip destroys a local volume only with a user's consent, or on a user's order."""
+"""wdrip destroys a local volume only with a user's consent."""
 
 from datetime import timedelta
 
@@ -6,7 +6,6 @@ import pytest
 
 from activities.pools import removal
 from tests.activities.pools.hosting import EDIT, LOCAL
-from tests.activities.scripted import budget_item
 from wdrip.errors import PermanentError
 from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.workload import HOSTNAME, ZONE
@@ -139,13 +138,13 @@ def test_rollout_goes_on_when_a_slow_replica_has_its_data_again(cluster):
 
 
 @pytest.mark.parametrize("ignores_nodes", [False, True])
-def test_upgrade_waits_for_consent_unless_its_check_of_nodes_was_ignored(cluster, ignores_nodes):
+def test_upgrade_waits_for_consent_even_if_its_check_of_nodes_was_ignored(cluster, ignores_nodes):
     database, _ = cluster.start(2)
     cluster.add_database(database)
     cluster.upgrade(ignores_nodes=ignores_nodes)
     cluster.run(3)
     stage = cluster.stage()
-    assert stage.done == ignores_nodes == (database not in cluster.nodes()) == ("data-db" not in stage.held)
+    assert (stage.done, database in cluster.nodes(), "data-db" in stage.held) == (False, True, True)
 
 
 def test_volume_that_is_bound_during_the_drain_saves_the_machine(cluster, monkeypatch):
@@ -198,16 +197,8 @@ def test_broken_machine_is_restarted_rebooted_and_then_replaced_beside(cluster, 
     assert "billed" in status.message
 
 
-@pytest.mark.parametrize("release", ["consent", "delete node", "delete pool", "scale to zero"])
-def test_held_machine_goes_when_a_user_says_so_and_the_history_names_the_volume(cluster, held, release):
-    {
-        "consent": lambda: cluster.consent(held),
-        "delete node": lambda: cluster.api.delete_node(held),
-        "delete pool": lambda: cluster.api.pools["p"]["metadata"].update(
-            deletionTimestamp=cluster.now.isoformat()
-        ),
-        "scale to zero": lambda: cluster.apply(0),
-    }[release]()
+def test_broken_machine_goes_after_consent_and_the_history_names_the_volume(cluster, held):
+    cluster.consent(held)
     cluster.run(3)
     assert held.rpartition(".")[2] not in cluster.machines()
     assert "pv-data-db" in cluster.details()
@@ -229,13 +220,13 @@ def test_repaired_machine_stays_and_one_without_data_goes(cluster, held):
     assert (cluster.run(3), cluster.nodes(), cluster.cordoned()) == (Settled(), set(cluster.old), set())
 
 
-def test_surplus_beside_a_repaired_machine_is_no_order_to_delete_data(cluster, held):
+def test_surplus_beside_a_repaired_machine_is_held(cluster, held):
     for number, node in enumerate(cluster.nodes() - {held}):
         cluster.add_database(node, name=f"other{number}")
     cluster.set_ready(held, "True")
     assert (cluster.run(3).reason_code, len(cluster.machines())) == (Reason.MACHINE_HELD, 3)
     cluster.apply(1)
-    assert (cluster.run(3).reason_code, len(cluster.machines())) == (Reason.MACHINE_HELD, 2)
+    assert (cluster.run(3).reason_code, len(cluster.machines())) == (Reason.MACHINE_HELD, 3)
 
 
 def test_held_machine_stops_neither_healing_nor_a_rollout(cluster, held):
@@ -256,32 +247,7 @@ def test_only_a_few_held_machines_of_a_pool_get_a_replacement(cluster):
     assert (len(cluster.memory.held), len(cluster.machines())) == (size, size + MAX_HELD)
 
 
-def test_lower_size_removes_machines_without_data_first_and_asks_nothing(cluster):
-    empty, *others = cluster.start(3)
-    cluster.deploy("web", [empty])
-    for number, node in enumerate(others):
-        cluster.add_volume(f"data-{number}", node)
-    cluster.apply(2)
-    assert (cluster.run(2), cluster.nodes()) == (Settled(), set(others))
-    cluster.apply(1)
-    assert (cluster.run(2), len(cluster.nodes())) == (Settled(), 1)
-    assert "deleted local volumes" in cluster.details()
-
-
-@pytest.mark.parametrize("reason", [Reason.DRAIN_BLOCKED, Reason.WORKLOAD_UNREADABLE])
-def test_lower_size_does_not_fall_back_to_the_machine_with_data(cluster, monkeypatch, reason):
-    old = cluster.start(2)
-    cluster.add_database(old[0])
-    cluster.deploy("web", old[1:])
-    if reason == Reason.DRAIN_BLOCKED:
-        cluster.api.budgets = [budget_item("web", 0, app="web")]
-    else:
-        monkeypatch.setattr(cluster.api, "list_volumes", forbid)
-    cluster.apply(1, drain={"timeoutSeconds": 60})
-    assert (cluster.run(4).reason_code, cluster.nodes()) == (reason, set(old))
-
-
-def test_node_that_wdrip_deleted_never_counts_as_an_order(cluster, held):
+def test_node_that_wdrip_deleted_releases_nothing(cluster, held):
     instance_id, times = held.rpartition(".")[2], dict.fromkeys(("started", "finished"), cluster.now)
     cluster.api.delete_node(held)
     cluster.memory = cluster.memory.record(

@@ -227,7 +227,7 @@ class DrainPolicy(Document):
     delete_local_volumes: Annotated[bool, Strict()] = Field(
         default=False, alias="deleteLocalVolumes", exclude_if=lambda consent: not consent
     )
-    """If True, wdrip replaces machines even if that destroys their local volumes."""
+    """If True, wdrip removes and replaces machines even if that destroys their local volumes."""
     workload_timeout_seconds: Annotated[int, Strict(), Field(ge=0, le=MAX_DRAIN_SECONDS)] = Field(
         default=WORKLOAD_SECONDS,
         alias="workloadTimeoutSeconds",
@@ -270,6 +270,11 @@ class NodePoolSpec(Document):
         if self.infra.desired_capacity is None and self.autoscaling is None:
             raise field_error("is missing", SIZE_REMEDY, "infra.desiredCapacity")
         return self
+
+    @property
+    def size_limit(self) -> int:
+        """The most machines that the user wants: `autoscaling.max`, or else `desiredCapacity`."""
+        return self.autoscaling.max if self.autoscaling else self.infra.desired_capacity or 0
 
     @property
     def requested(self) -> int:

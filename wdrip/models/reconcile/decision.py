@@ -54,7 +54,9 @@ class Target(_Model):
     rollout: bool = Field(False, exclude_if=lambda rollout: not rollout)
     """True if `instance_ids` are removed only because they are outdated."""
     ordered: bool = Field(False, exclude_if=lambda ordered: not ordered)
-    """True if a user has ordered the removal, so that local volumes are deleted without further consent."""
+    """Unused."""
+    ignores_pinned: bool = Field(False, exclude_if=lambda ignores: not ignores)
+    """True if the drain proceeds although some pods can run on no other Node. See `Change.ignores_nodes`."""
     held_for: str = Field("", exclude_if=lambda volumes: not volumes)
     """The value of `names.TAG_HELD` for a master that is held instead of deleted. The planner passes it
     because it also remembers volumes whose pods are gone, which the step could not find."""

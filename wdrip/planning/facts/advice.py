@@ -1,4 +1,4 @@
-"""The advice on how to have a machine replaced, which also deletes the machine's local volumes."""
+"""The advice on how to have a machine replaced, and what becomes of its local data."""
 
 from collections.abc import Iterable
 
@@ -12,16 +12,19 @@ from wdrip.planning.facts.retries import JOIN_GRACE
 
 
 def advise_replacement(plane: ControlPlane, machines: Iterable[MachineState]) -> str:
-    """Return the command that replaces one of the machines, and what it destroys.
+    """Return the command that replaces one of the machines, and what becomes of its data.
 
-    It names the machine with the least data. The loss comes last, because a long message keeps its end.
+    It names the machine with the least data. The data comes last, because a long message keeps its end.
     """
     nodes = plane.nodes
     with_node = (one for one in machines if one.node_name in nodes and not plane.was_node_deleted(one))
     machine = _choose_machine(plane, with_node)
     if machine is None:
         return "check the kubelets' logs and the machines in the ECS console"
-    return f"`kubectl delete node {machine.node_name}` replaces that machine{_describe_loss(plane, machine)}"
+    outcome = (
+        " and holds it for its local data" if plane.why_data_held(machine) else _describe_loss(plane, machine)
+    )
+    return f"`kubectl delete node {machine.node_name}` replaces that machine{outcome}"
 
 
 def advise_release(plane: ControlPlane, machines: Iterable[MachineState]) -> str:

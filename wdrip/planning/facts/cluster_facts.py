@@ -108,7 +108,7 @@ class ClusterFacts:
     def desired_masters(self) -> int | None:
         """`spec.replicas` of the MasterSet; None if it could not be read.
 
-        A scale-down stops early, at an odd number, if it would have to remove a master with a subscription.
+        A scale-down stops early, at an odd number, if it would have to remove a master that is held.
         """
         master_set = self.observation.master_set
         if master_set is None:
@@ -116,14 +116,12 @@ class ClusterFacts:
         was_lowered = 0 < master_set.replicas < self.memory.masters_scaled_from
         if not was_lowered:
             return master_set.replicas
-        held = [
-            master.machine for master in self.masters if master.is_voter and self.why_held(master.machine)
-        ]
-        if len(held) <= master_set.replicas or not any(machine.subscribed_until for machine in held):
+        # Volumes that cannot be read do not count here, because a passing error must not launch a master.
+        voters = (master.machine for master in self.masters if master.is_voter)
+        held = sum(self.has_cause_for_hold(machine) and bool(self.why_held(machine)) for machine in voters)
+        if held <= master_set.replicas:
             return master_set.replicas
-        # Keep every voter that has a subscription or local volumes, but no more masters than before.
-        odd_count = len(held) if len(held) % 2 else len(held) + 1
-        return min(odd_count, self.memory.masters_scaled_from)
+        return min(held if held % 2 else held + 1, self.memory.masters_scaled_from)
 
     def is_paused(self, instance_id: str) -> bool:
         """True if the machine's Node is annotated so that no step touches the machine."""
@@ -142,8 +140,13 @@ class ClusterFacts:
     def node_data(self, machine: MachineState) -> NodeData:
         """Return the machine's local volumes and other ties to workloads; empty if they were not read."""
         data = self.observation.node_data.get(machine.node_name, _NO_DATA)
-        is_lost = not data.volumes and machine.instance_id in self.memory.lost_volumes
-        return LOST_VOLUMES if is_lost else data
+        if not data.volumes and machine.instance_id in self.memory.lost_volumes:
+            return LOST_VOLUMES
+        # A user who deletes a Node leaves its PersistentVolumes alone, unlike a restore of etcd.
+        return _NO_DATA if data == LOST_VOLUMES and self._is_only_node_missing(machine) else data
+
+    def _is_only_node_missing(self, machine: MachineState) -> bool:
+        return self.was_node_deleted(machine) and machine.instance_id not in self.memory.unseen_since_recovery
 
     def was_node_deleted(self, machine: MachineState) -> bool:
         """True if a user has deleted the machine's Node, which tells wdrip to replace the machine."""
@@ -180,16 +183,13 @@ class ClusterFacts:
 
     @property
     def change_ignores_nodes(self) -> bool:
-        """True if the running change ignores the preflight check `nodes`, so local volumes may be lost."""
+        """True if the running change ignores the preflight check `nodes`, so pinned pods may stay down."""
         change = self.record.change if self.record else None
         return change is not None and change.is_active and change.ignores_nodes
 
-    def why_held(self, machine: MachineState, *, planned: bool = False) -> str:
-        """Return why a subscription or local volumes keep wdrip from deleting the machine; else empty.
-
-        planned: the machine would be replaced because it is outdated.
-        """
-        return why_subscription_holds(machine) or self.why_data_held(machine, planned=planned)
+    def why_held(self, machine: MachineState) -> str:
+        """Return why a subscription or local volumes keep wdrip from deleting the machine; else empty."""
+        return why_subscription_holds(machine) or self.why_data_held(machine)
 
     def has_cause_for_hold(self, machine: MachineState) -> bool:
         """True if the machine has a subscription or local volumes. Unreadable volumes do not count."""
@@ -200,18 +200,13 @@ class ClusterFacts:
         data = self.node_data(machine)
         return bool(data.volumes or data.unknown) or self._failed_rejoin_with_data(machine)
 
-    def why_data_held(self, machine: MachineState, *, planned: bool = False) -> str:
-        """Return why local volumes keep wdrip from destroying the machine; empty if it may be destroyed.
-
-        planned: the machine would be replaced because it is outdated.
-        """
+    def why_data_held(self, machine: MachineState) -> str:
+        """Return why local volumes keep wdrip from destroying the machine; empty if it may be destroyed."""
         data, node = self.node_data(machine), self.nodes.get(machine.node_name)
         if not (data.volumes or data.unknown) and self._failed_rejoin_with_data(machine):
             data = _ON_DATA_DISKS
         pools = (pool.spec for pool in self.observation.node_pools or () if pool.name == machine.node_pool)
         if may_destroy(machine, data, node, next(pools, None)):
-            return ""
-        if self.was_node_deleted(machine) or (planned and self.change_ignores_nodes):
             return ""
         return describe_hold(self.config.clusterid, machine, data, node)
 
@@ -222,10 +217,6 @@ class ClusterFacts:
         pools = (pool for pool in self.observation.node_pools or () if pool.name == machine.node_pool)
         disks = (disk for pool in pools for disk in pool.spec.infra.data_disks)
         return machine.data_disks > sum(disk.container_storage for disk in disks)
-
-    def why_master_held(self, master: Master) -> str:
-        """Return why wdrip must not replace a working master; empty if it may."""
-        return self.why_held(master.machine, planned=master.id in self.outdated.ids)
 
     # --- symptoms and attempts ---
 
@@ -253,9 +244,11 @@ class ClusterFacts:
         """True if the step has failed MAX_TRIES times on the subject.
 
         False while a webhook or a policy rejects the step, because a replacement would be rejected too.
-        Rejected attempts do not count afterwards either.
+        Rejected attempts do not count afterwards either, and neither do those that the cloud denied to the
+        account or its credentials: they say nothing about the machine.
         """
-        failures = sum(attempt.refusal is None for attempt in self._list_failures(subject, step))
+        causes = (attempt.known_cause for attempt in self._list_failures(subject, step))
+        failures = sum(cause.refusal is None and not cause.denial for cause in causes)
         return failures >= MAX_TRIES and self.last_refusal(subject, step) is None
 
     def last_refusal(self, subject: str, step: StepKind) -> Refusal | None:

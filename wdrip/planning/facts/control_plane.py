@@ -37,21 +37,12 @@ _OUTDATED = "an outdated master is being replaced"
 class ControlPlane(ClusterFacts):
     """The input of every planner: the facts about a cluster, and what follows from them for its masters."""
 
-    # --- removals that a user has requested ---
-
     @property
     def is_scaling_down(self) -> bool:
         """True if there are surplus masters because a user has lowered `replicas`, and not only because
         wdrip has launched a replacement."""
         desired = self.desired_masters
         return desired is not None and desired < min(len(self.masters), self.memory.masters_scaled_from)
-
-    def is_removal_requested(self, master: Master) -> bool:
-        """True if a user asked for the master's removal, so that its local volumes may be deleted: by
-        deleting its Node, by scaling down, or with a change that has `--ignore-preflight nodes`."""
-        if self.was_node_deleted(master.machine) and not self.has_lost_master_nodes:
-            return True
-        return self.is_scaling_down or (self.change_ignores_nodes and master.id in self.outdated.ids)
 
     # --- circuit breakers ---
 
@@ -218,7 +209,7 @@ class ControlPlane(ClusterFacts):
             master.id
             for master in self.masters
             if (counts_unreadable_volumes or self.has_cause_for_hold(master.machine))
-            and self.why_master_held(master)
+            and self.why_held(master.machine)
         }
 
     def is_replacement_planned(self, master: Master) -> bool:
@@ -345,7 +336,7 @@ class ControlPlane(ClusterFacts):
         """The overloaded master that a rollout replaces first, because it would never become healthy."""
         overloaded = (one for one in self.masters if one.id in self.overloaded and not self.is_paused(one.id))
         unhealthy = filter(self._is_unhealthy_for_long, overloaded)
-        return self.outdated.choose([master.id for master in unhealthy if not self.why_master_held(master)])
+        return self.outdated.choose([master.id for master in unhealthy if not self.why_held(master.machine)])
 
     def _is_unhealthy_for_long(self, master: Master) -> bool:
         """True if a running voter's etcd member or Node has been unhealthy beyond its grace period."""

@@ -107,7 +107,6 @@ def _pool_memory(
         first_marks=before.first_marks or pool.spec.marks.text,
         size=before.size if pool.spec.autoscaling else None,
         size_limit=limit,
-        limit_changed=before.limit_changed if before.size_limit == limit else at,
         machines=machines,
         ordered_removals=_count_requested_removals(before, limit, machines),
         unready_since=unready_since if observed.workload_wait else None,

@@ -1,6 +1,6 @@
 """Telling Nodes that have disappeared together, as after a restore of etcd, from those that a user deleted.
 
-The loss of such a Node is no consent to delete local volumes, even after the circuit breaker has closed.
+The loss of such a Node is no request for a replacement, and the machine's volumes may be lost with it.
 """
 
 from collections.abc import Sequence
@@ -34,12 +34,9 @@ def record_lost_nodes(plane: ControlPlane) -> Memory:
         machine.instance_id
         for machine in missing
         if machine.node_pool in groups
-        # A user has probably deleted the Node of a broken machine, but that guess must not cost any data.
+        # A user has probably deleted the Node of a broken machine, but that guess must not hide any data.
         and (plane.may_have_data(machine) or not plane.was_broken_before_node_loss(machine.instance_id))
     ]
-    lacks_masters = bool(missing) and all(master.machine in missing for master in plane.masters)
-    if groups or lacks_masters:
-        lost += [machine.instance_id for machine in observation.retired if machine.node is None]
     return memory.model_copy(update={"lost_nodes": tuple(sorted({*memory.lost_nodes, *lost}))})
 
 

@@ -1,32 +1,31 @@
 """Holding current and former masters that have local volumes or subscriptions, instead of deleting them.
 
-A former master is tagged as retired, so that no other planner sees it. Its Node stays, because that is where
-the volumes are located and where a user gives consent.
+A former master is tagged as retired, like the old machines of a recovery, so that no other planner sees it.
+Its Node stays, because that is where the volumes are located and where a user can give consent.
 """
 
 import hashlib
 from collections.abc import Iterable, Iterator
 
-from wdrip import names
 from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.cluster import RetiredMachine
-from wdrip.models.observation.workload import LocalVolume, NodeData, VolumeState
+from wdrip.models.observation.workload import LOST_VOLUMES, LocalVolume, NodeData, VolumeState
 from wdrip.models.reconcile.decision import Act, Target, Wait
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts import system_events
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.subscriptions import why_subscription_holds
 from wdrip.planning.gates.pause import wait_for_annotation
-from wdrip.planning.workloads.consent import describe_hold, may_destroy
+from wdrip.planning.workloads.consent import describe_hold, has_consent, may_destroy
 
 UNKNOWN_VOLUMES = "unknown"
 """The value of `names.TAG_HELD` if the volumes could not be read."""
 SUBSCRIPTION = "subscription"
 """The tag's value for a machine that is held only for its subscription."""
 NODE_LOST = "node-lost"
-"""The tag's value if the Node is gone although no user deleted it. Only a user can delete such a machine."""
+"""The tag's value if the cluster may have lost the machine's Node or volumes. Only consent ends that hold."""
 
-_WITHOUT_NODE = NodeData(unknown="the cluster has lost its Node")
+_WITHOUT_NODE = NodeData(unknown="its Node is gone")
 
 _MAX_TAGGED_VOLUMES = 14
 """How many digests fit into the 128 characters of a tag's value."""
@@ -46,21 +45,28 @@ def plan_held(plane: ControlPlane) -> Iterator[Act | Wait]:
     blocks_scale_down = master_set is not None and master_set.replicas != plane.desired_masters
     for master in plane.remaining_masters:
         must_leave = blocks_scale_down or master.id in near_maintenance or plane.outdated.choose([master.id])
-        if must_leave and (why := plane.why_master_held(master)):
-            yield _notice(master.id, why)
+        if must_leave and (why := plane.why_held(master.machine)):
+            yield report_hold(master.id, why)
     for machine in plane.observation.retired:
         if machine.hold:
             yield _plan_release(plane, machine)
 
 
 def why_still_held(machine: RetiredMachine, cluster: str = "NAME") -> str:
-    """Return why the machine is held; empty once a user has consented, or deleted its Node or volumes."""
-    if machine.subscribed_until:
+    """Return why a retired machine is held; empty once a user has consented, or has deleted its volumes."""
+    data = find_held_data(machine)
+    if machine.subscribed_until or may_destroy(machine, data, machine.node):
         return why_subscription_holds(machine)
-    data = _WITHOUT_NODE if machine.hold == NODE_LOST else machine.data if machine.has_node else NodeData()
-    if may_destroy(machine, data, machine.node):
-        return ""
     return describe_hold(cluster, machine, data, machine.node)
+
+
+def find_held_data(machine: RetiredMachine) -> NodeData:
+    """Return a retired machine's data. It is unknown if whatever took the Node may have taken the volumes."""
+    if machine.data.volumes or machine.hold in ("", SUBSCRIPTION):
+        return machine.data
+    if machine.hold == NODE_LOST:
+        return LOST_VOLUMES
+    return machine.data if machine.has_node else _WITHOUT_NODE
 
 
 def make_hold_tag(data: NodeData) -> str:
@@ -81,37 +87,27 @@ def with_tagged_volumes(data: NodeData, hold: str, volumes: Iterable[VolumeState
 
 
 def _plan_release(plane: ControlPlane, machine: RetiredMachine) -> Act | Wait:
-    """Return the step that deletes a former master's machine, or a wait while it is held or paused."""
+    """Return the step that deletes a retired machine, or a wait while it is held or paused."""
     instance_id, node = machine.instance_id, machine.node
     if why := why_still_held(machine, plane.config.clusterid):
-        return _notice(instance_id, why)
+        return report_hold(instance_id, why)
     if node is not None and node.paused:
-        return wait_for_annotation(f"the deletion of the former master {instance_id} is held")
-    target = Target(instance_id=instance_id, node_name=machine.node_name)
-    # wdrip itself deletes a Node if ECS does not list its machine for a while.
-    is_lost = instance_id in plane.memory.lost_nodes or plane.memory.last(instance_id, StepKind.DELETE_NODE)
-    if is_lost and not machine.has_node:
-        # Without a user's order, the step tags the machine as NODE_LOST instead of deleting it.
-        reason = f"the cluster has lost the Node of the former master {instance_id}"
-        title = f"Hold {instance_id} for its local volumes"
-        return Act(step=StepKind.DELETE_MACHINE, target=target, reason=reason, title=title)
-    if not machine.has_node:
-        cause = "its Node was deleted"
-    elif node is not None and node.delete_local_volumes:
-        cause = f"its Node has the annotation {names.ANNOTATION_DELETE_LOCAL_VOLUMES}"
+        return wait_for_annotation(f"the deletion of the retired machine {instance_id} is held")
+    if has_consent(node, None, machine):
+        cause = "a user has consented to the loss of its local data"
     elif machine.hold == SUBSCRIPTION:
         cause = "it has no subscription any more"
     else:
         cause = "it has no local volumes"
     return Act(
         step=StepKind.DELETE_MACHINE,
-        # A user who deletes the Node consents to the loss of its data.
-        target=target.model_copy(update={"ordered": not machine.has_node}),
-        reason=f"the former master {instance_id} is no longer held: {cause}",
+        target=Target(instance_id=instance_id, node_name=machine.node_name),
+        reason=f"the retired machine {instance_id} is no longer held: {cause}",
     )
 
 
-def _notice(instance_id: str, message: str) -> Wait:
+def report_hold(instance_id: str, message: str) -> Wait:
+    """Return the notice about one held machine."""
     return Wait(message=message, reason_code=Reason.MACHINE_HELD, subject=instance_id)
 
 

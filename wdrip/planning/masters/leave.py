@@ -34,13 +34,11 @@ def plan_leave(plane: ControlPlane, leaving: Master, why: str, group: str = "") 
     until = plane.pause_until(leaving.id, StepKind.DELETE_MACHINE)
     if until is not None:
         return Wait(message=f"{leaving.id} could not be deleted; the deletion will be retried", until=until)
-    by_user = plane.is_removal_requested(leaving)
-    target = leaving.target.model_copy(update={"ordered": by_user})
-    data = plane.node_data(leaving.machine)
+    target, data = leaving.target, plane.node_data(leaving.machine)
     title = ""
     # With `held_for`, DeleteMachine tags the machine as held instead of deleting it.
     has_lost_node = leaving.id in plane.memory.lost_nodes
-    if (data.volumes or has_lost_node) and not by_user and plane.why_data_held(leaving.machine):
+    if (data.volumes or has_lost_node) and plane.why_data_held(leaving.machine):
         target = target.model_copy(update={"held_for": NODE_LOST if has_lost_node else make_hold_tag(data)})
         title = f"Hold {leaving.id} for its local volumes"
     elif leaving.machine.subscribed_until:
@@ -107,8 +105,7 @@ def _plan_drain(plane: ControlPlane, leaving: Master) -> Target | None:
         # The replacement inherits the labels that users have set on the Node.
         "heirs": _find_replacement_node(plane, leaving),
         "watched": is_planned or (is_surplus and not failures),
-        # If a user requested the removal, local volumes may be lost.
-        "ordered": plane.is_removal_requested(leaving),
+        "ignores_pinned": plane.change_ignores_nodes and leaving.id in plane.outdated.ids,
     }
     return leaving.target.model_copy(update=changes)
 

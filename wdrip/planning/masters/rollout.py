@@ -27,7 +27,7 @@ def masters_rollout(plane: ControlPlane) -> RolloutStatus:
     all_serve = bool(masters) and len(plane.serving_masters) == len(masters)
     # A member without a machine may be an outdated master that ECS does not list.
     complete = not plane.orphaned_members and all_serve and len(masters) <= desired
-    hold_reasons = [plane.why_master_held(master) for master in outdated.voters]
+    hold_reasons = [plane.why_held(master.machine) for master in outdated.voters]
     return RolloutStatus(
         outdated=tuple(master.id for master in outdated.voters),
         total=desired or len(masters),
@@ -43,7 +43,9 @@ def plan_master_evictions(workload: Workload, node: str, target: Target) -> Evic
     """Plan one round of the drain of a working master, whose replacement has joined already."""
     spare_pods = _find_spare_pods(workload, node, replacements=target.heirs)
     others = tuple(pod for pod in workload.pods if pod.full_name not in spare_pods)
-    plan = plan_evictions(workload.model_copy(update={"pods": others}), [node], loss_accepted=target.ordered)
+    plan = plan_evictions(
+        workload.model_copy(update={"pods": others}), [node], ignores_pinned=target.ignores_pinned
+    )
     # Do not wait for the workloads that cannot be Ready again while the old master's Node exists.
     awaited = {name: count for name, count in plan.ready.items() if name not in plan.delayed}
     return replace(plan, ready=awaited)

@@ -17,7 +17,7 @@ from wdrip.planning.facts.remediation import CONFIRM_AFTER
 from wdrip.planning.facts.topology import Master, describe_masters
 from wdrip.planning.gates.machine_guards import guard_step, wait_for_uncertain
 from wdrip.planning.gates.pause import wait_for_annotation
-from wdrip.planning.masters.held import plan_held
+from wdrip.planning.masters.held import plan_held, report_hold
 from wdrip.planning.masters.join import plan_attempt, plan_join
 from wdrip.planning.masters.leave import plan_leave, plan_orphaned_member
 
@@ -144,8 +144,19 @@ def _remove_master(plane: ControlPlane) -> Act | Wait | None:
         # Uncordon the masters that stay first, so that the surplus master's pods can move there.
         if isinstance(uncordon := _uncordon(plane, besides=surplus), Act):
             return wait or uncordon
-        return wait or plan_leave(plane, surplus, _describe_scaling(plane))
+        return wait or _hold_surplus(plane, surplus) or plan_leave(plane, surplus, _describe_scaling(plane))
     return None
+
+
+def _hold_surplus(plane: ControlPlane, surplus: Master) -> Wait | None:
+    """Return a notice if a scale-down would take a working master whose volumes cannot be read.
+
+    The pods of a former master are unreachable, so it does not leave while it may have data.
+    """
+    is_working = plane.is_scaling_down and surplus in plane.healthy_masters
+    is_unknown = not plane.has_cause_for_hold(surplus.machine)
+    why = plane.why_data_held(surplus.machine) if is_working and is_unknown else ""
+    return report_hold(surplus.id, why) if why else None
 
 
 def _wait_for_missing_node(plane: ControlPlane) -> Wait | None:
@@ -212,7 +223,7 @@ def _is_needed_by_workloads(plane: ControlPlane, master: Master) -> bool:
     if master is newest:
         return False
     failed_drains = list_failed_drains(plane.memory, master.id, since=newest.machine.created)
-    return bool(failed_drains or plane.why_master_held(master))
+    return bool(failed_drains or plane.why_held(master.machine))
 
 
 def _is_being_removed(plane: ControlPlane, master: Master) -> bool:

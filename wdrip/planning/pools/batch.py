@@ -60,14 +60,14 @@ def plan_batch(
     earlier: EvictedWorkloads | None,
     now: datetime,
     *,
-    loss_accepted: bool,
+    ignores_pinned: bool,
     policy: DrainPolicy,
 ) -> Batch:
     """Choose the Nodes to drain together now.
 
     coming: the predicted replacements that do not exist yet, by the old Node's name.
     earlier: the workloads that the pool's last drain evicted.
-    loss_accepted: see `plan_evictions`.
+    ignores_pinned: see `plan_evictions`.
     """
     cordoned = {node.name for node in workload.nodes if node.unschedulable}
     draining = [name for name in nodes if earlier and name in earlier.nodes and name in cordoned]
@@ -78,8 +78,7 @@ def plan_batch(
             workload,
             names,
             replacements,
-            loss_accepted=loss_accepted,
-            replicated=policy.delete_local_volumes,
+            ignores_pinned=ignores_pinned,
             resumed=bool(draining),
         )
 
@@ -94,7 +93,7 @@ def plan_batch(
         keep=chosen_plan.keep,
         evicted=evicted,
         starting=frozenset(name for name, why in blocked.items() if why.lacks_replicas in starting),
-        needs_copies=policy.delete_local_volumes or not loss_accepted,
+        needs_copies=True,
         drained=tuple(chosen),
         guarded=chosen_plan.unready.union(evicted.ready if evicted else ()),
     )

@@ -100,6 +100,9 @@ def select_replaced(
     if stage is not None and stage.kind is not StageKind.ROLL_POOLS:
         # The control plane is not ready for new worker nodes yet.
         return []
+    if spec.size_limit == 0:
+        # Its machines get no replacement, so one that is held for its data must not delay a change.
+        return []
     if spec.strategy is not None:
         return select_outdated(machines, spec, pool_memory, specs)
     if not is_upgrade_stage(stage):
@@ -180,7 +183,7 @@ def _select_held(plane: ControlPlane, machines: Sequence[MachineState]) -> tuple
     A machine whose volumes cannot be read is not skipped: the rollout waits and keeps its surge machines.
     """
     may_be_held = filter(plane.has_cause_for_hold, machines)
-    return tuple(machine for machine in may_be_held if plane.why_held(machine, planned=True))
+    return tuple(machine for machine in may_be_held if plane.why_held(machine))
 
 
 def _list_replaceable(

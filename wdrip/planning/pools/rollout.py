@@ -134,9 +134,8 @@ def _plan_removals(context: PoolContext, max_unavailable: int, reason: str) -> D
         return decision
     replacements = tuple(new_nodes[old] for old in decision.target.instance_ids if old in new_nodes)
     # `heirs` are the new Nodes, which inherit the labels and taints that users set on the old ones.
-    # `ordered` lets the step delete local volumes without further consent.
     decision = shrink.with_target(
-        decision, heirs=replacements, rollout=True, ordered=context.plane.change_ignores_nodes
+        decision, heirs=replacements, rollout=True, ignores_pinned=context.plane.change_ignores_nodes
     )
     return shrink.watch_workloads(context, decision)
 
@@ -154,7 +153,7 @@ def _wait_for_volumes(context: PoolContext) -> Wait | None:
     """Return a wait if it is unknown whether the next machine has local volumes."""
     machine = context.rollout.replaceable[0]
     # A replaceable machine can only be held because its volumes cannot be read.
-    if not context.plane.why_held(machine, planned=True):
+    if not context.plane.why_held(machine):
         return None
     prefix = f"the rollout of pool {context.pool.name} waits until volumes can be read: "
     message = describe_failure(prefix, context.plane.node_data(machine).unknown)

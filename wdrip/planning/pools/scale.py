@@ -181,7 +181,7 @@ def wait_if_protected(pool: NodePoolState) -> Wait | None:
         return None
     patch = '{"spec":{"deletionProtection":false}}'
     return Wait(
-        message=f"the pool was deleted, but is protected; to delete its machines and their local volumes, "
+        message=f"the pool was deleted, but is protected; to delete it and its machines, "
         f"run `kubectl patch nodepool {pool.name} --type merge -p '{patch}'`",
         reason_code=Reason.DELETION_PROTECTED,
     )
@@ -220,7 +220,6 @@ def _plan_machines(context: PoolContext) -> Decision:
     urgent = (
         reclaims.plan_during_reclaims(context)
         or shrink.remove_failed(context)
-        or shrink.remove_held(context)
         or remove_unused_surge(context)
     )
     if urgent:
@@ -401,7 +400,7 @@ def _report_machines_without_pool(plane: ControlPlane) -> Decision:
     missing = singular_or_plural(pools, "does not exist, but is", "do not exist, but are")
     return Wait(
         message=f"NodePool {', '.join(pools)} {missing} in the tags of {describe_machines(orphans)}; "
-        "create the NodePool to manage them; deleting it afterwards removes them with their local volumes",
+        "create the NodePool to manage them; deleting it afterwards removes those without local data",
         reason_code=Reason.STRAY_MACHINES,
     )
 

@@ -6,7 +6,7 @@ too, and each would be drained for nothing.
 """
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from datetime import datetime, timedelta
 
 from wdrip.models.api.conditions import Reason
@@ -16,7 +16,7 @@ from wdrip.models.base.text import MAX_TEXT_LENGTH, singular_or_plural
 from wdrip.models.observation.cluster import ApiRead, MachineState, NodePoolState
 from wdrip.models.observation.workload import NodeLoad
 from wdrip.models.reconcile.decision import Act, Decision, StepKind, Target, Wait
-from wdrip.models.reconcile.memory import Attempt
+from wdrip.models.reconcile.memory import Attempt, PoolMemory
 from wdrip.planning.facts import symptoms
 from wdrip.planning.facts.advice import advise_replacement
 from wdrip.planning.facts.circuit_breakers import TRIP_THRESHOLD, is_tripped
@@ -42,9 +42,6 @@ from wdrip.planning.pools.size import effective_size, is_being_removed
 
 MAX_REMOVALS = 5
 """How many machines are drained in parallel: their pods all need new Nodes at once."""
-
-UNREADABLE_VOLUMES_GRACE = timedelta(minutes=10)
-"""How long a lower size waits for the volumes to be readable, so that machines without data can go first."""
 
 
 def plan_shrinking(context: PoolContext) -> Decision:
@@ -127,22 +124,28 @@ def find_autoscaler_drains(context: PoolContext, limit: int) -> list[MachineStat
 def _remove_requested(
     context: PoolContext, candidates: Sequence[MachineState], count: int, reason: str
 ) -> Decision:
-    """Remove the first `count` candidates after a user lowered the size, even if they have local volumes.
+    """Remove the first `count` candidates after a user lowered the size, except those with local data.
 
-    If the drain of one is blocked, a later candidate is removed instead, unless it is held for its volumes.
+    If the drain of one is blocked, a later candidate is removed instead.
     """
     plane = context.plane
-    # If some machines stay, it should be those with local volumes, so the volumes must be known.
-    if count < len(candidates) and (wait := _wait_for_volumes(context, candidates)) is not None:
-        return wait
-    fallbacks = [
-        machine
-        for machine in _list_fallbacks(plane, candidates, count)
-        if not (plane.node_data(machine).volumes and plane.why_held(machine))
-    ]
-    removal = remove_some(context, [*candidates[:count], *fallbacks], count, reason)
-    # `ordered` tells the step that a user asked for the removal, so that it may delete local volumes.
-    return with_target(removal, ordered=True)
+    removable = [machine for machine in candidates if not plane.why_data_held(machine)]
+    if not removable:
+        return _keep_serving(context, _sort_held(candidates))
+    return remove_some(
+        context, [*removable[:count], *_list_fallbacks(plane, removable, count)], count, reason
+    )
+
+
+def _keep_serving(context: PoolContext, held: Sequence[MachineState]) -> Decision:
+    """Undo an interrupted drain of one of the held machines, or else report the first."""
+    ids = {one.instance_id for one in held if not context.plane.is_left_cordoned(one.instance_id)}
+    return uncordon_first(context, ids) or report_held(context.plane, held[0])
+
+
+def _sort_held(machines: Iterable[MachineState]) -> list[MachineState]:
+    """Sort held machines so that every pass reports the same ones as surplus: the newest."""
+    return sorted(machines, key=lambda machine: (machine.created, machine.instance_id), reverse=True)
 
 
 def _list_fallbacks(
@@ -165,18 +168,6 @@ def _list_fallbacks(
     ]
 
 
-def _wait_for_volumes(context: PoolContext, machines: Sequence[MachineState]) -> Wait | None:
-    """Return a wait if a held machine's volumes cannot be read, and the size was lowered only recently."""
-    plane = context.plane
-    until = (context.memory.limit_changed or plane.at) + UNREADABLE_VOLUMES_GRACE
-    read_errors = (plane.node_data(machine).unknown for machine in machines if plane.why_held(machine))
-    error = next(filter(None, read_errors), "")
-    if not error or plane.at >= until:
-        return None
-    prefix = f"pool {context.pool.name} shrinks once volumes are readable, or at {until:%H:%M:%S} UTC: "
-    return Wait(message=describe_failure(prefix, error), until=until, reason_code=Reason.WORKLOAD_UNREADABLE)
-
-
 def watch_workloads(context: PoolContext, decision: Decision) -> Decision:
     """Delay a removal until the pods of the previous drain are Ready again.
 
@@ -186,15 +177,6 @@ def watch_workloads(context: PoolContext, decision: Decision) -> Decision:
         return decision
     wait = wait_for_workloads(context.plane, context.pool, context.facts)
     return wait or with_target(decision, watched=True)
-
-
-def remove_held(context: PoolContext) -> Decision | None:
-    """Remove the broken machines that were held for their data, once a user has scaled the pool to zero."""
-    held = context.machines.held
-    if not held or context.memory.size_limit != 0 or context.machines.active:
-        return None
-    reason = f"pool {context.pool.name} scales down to 0"
-    return with_target(_remove_first(context, held, MAX_REMOVALS, reason), ordered=True)
 
 
 def remove_some(
@@ -207,7 +189,7 @@ def remove_some(
 
 
 def plan_deletion(context: PoolContext) -> Decision:
-    """Remove the machines of a deleted pool, then its finalizer."""
+    """Remove the machines of a deleted pool, then its finalizer. Both stay while a machine is held."""
     name, machines = context.pool.name, context.machines
     if not machines.all:
         reason = f"pool {name} is deleted and has no machines left"
@@ -215,7 +197,10 @@ def plan_deletion(context: PoolContext) -> Decision:
         unconfirmed = _wait_for_unlisted(context.plane, name)
         return unconfirmed or write_backoff(context.plane, name, StepKind.RELEASE_POOL) or release
     candidates = [*machines.failed, *_sort_for_removal(context), *machines.held]
-    return _remove_first(context, candidates, MAX_REMOVALS, f"pool {name} is deleted")
+    removable = [machine for machine in candidates if not context.plane.why_data_held(machine)]
+    if not removable:
+        return _keep_serving(context, _sort_held(candidates))
+    return _remove_first(context, removable, MAX_REMOVALS, f"pool {name} is deleted")
 
 
 def _wait_for_unlisted(plane: ControlPlane, pool: str) -> Wait | None:
@@ -325,9 +310,9 @@ def confirm_removals(plane: ControlPlane, pool: str, planned: Sequence[str]) -> 
     # A user may have paused the Node by annotation during the drain, after the removal was planned.
     paused = {instance_of(node.name) for node in plane.observation.nodes if node.paused}
     unpaused = [instance_id for instance_id in planned if instance_id not in paused]
-    # Of these, failed machines are removed at any size, and held ones only if the pool is emptied.
+    # Of these, failed machines are removed at any size, and broken ones only if the pool is deleted.
     removable = {machine.instance_id for machine in machines.failed}
-    if state.deleting or size == 0:
+    if state.deleting:
         removable.update(machine.instance_id for machine in machines.held)
     # Active machines are removed only as far as the pool still has too many.
     active = {machine.instance_id for machine in machines.active}
@@ -358,18 +343,31 @@ def with_target(decision: Decision, **fields: object) -> Decision:
 
 
 def list_held(plane: ControlPlane, pool: NodePoolState) -> list[Wait]:
-    """Return a notice for each machine that is broken, outdated or due for ECS maintenance, but is held:
-    its local volumes or its subscription prevent its deletion."""
+    """Return a notice for each machine that is surplus, broken, outdated or due for ECS maintenance, but is
+    held: its local volumes or its subscription prevent its deletion."""
     has_subscriptions = any(machine.subscribed_until for machine in plane.machines_by_pool.get(pool.name, ()))
-    if pool.deleting or not (plane.observation.node_data or has_subscriptions):
+    if describe_crd_problem(plane, pool) or not (plane.observation.node_data or has_subscriptions):
         return []
     machines = classify_machines(plane, pool.name)
     ready = {machine.instance_id for machine in machines.ready}
     events = find_due(plane.memory, ready, plane.config.maintenance_windows, plane.at)
-    unfit = {*plane.memory.held, *(event.instance_id for event in events)}
-    unfit |= {machine.instance_id for machine in (*machines.failed, *find_rollout(plane, pool).held)}
-    held = (machine for machine in machines.all if machine.instance_id in unfit and plane.why_held(machine))
+    unwanted = {*plane.memory.held, *(event.instance_id for event in events)}
+    surplus = _list_held_surplus(plane, pool, machines.active)
+    unwanted |= {one.instance_id for one in (*surplus, *machines.failed, *find_rollout(plane, pool).held)}
+    held = (
+        machine for machine in machines.all if machine.instance_id in unwanted and plane.why_held(machine)
+    )
     return [report_held(plane, machine) for machine in held]
+
+
+def _list_held_surplus(
+    plane: ControlPlane, pool: NodePoolState, active: Sequence[MachineState]
+) -> list[MachineState]:
+    """Return the machines with local data that remain too many after a requested scale-down or deletion."""
+    requested = (plane.memory.pools or {}).get(pool.name, PoolMemory()).ordered_removals
+    count = len(active) if pool.deleting else requested or 0
+    held = [machine for machine in active if plane.why_data_held(machine)] if count else []
+    return _sort_held(held)[: max(0, count - (len(active) - len(held)))]
 
 
 def report_held(plane: ControlPlane, machine: MachineState) -> Wait:

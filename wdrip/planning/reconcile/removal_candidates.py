@@ -81,9 +81,9 @@ def _may_remove_master(plane: ControlPlane) -> bool:
 def _list_surplus(
     plane: ControlPlane, pool: NodePoolState, machines: Sequence[MachineState], *, scaled_down: bool
 ) -> list[MachineState]:
-    """Return the machines of a pool that is about to shrink, newest first; none for any other pool."""
+    """Return the machines of a pool that is deleted or about to shrink, newest first; else none."""
     size, bounds = effective_size(plane, pool), pool.spec.autoscaling
-    if not scaled_down and len(machines) <= (min(size, bounds.max) if bounds else size):
+    if not (scaled_down or pool.deleting) and len(machines) <= (min(size, bounds.max) if bounds else size):
         return []
     return sorted(machines, key=lambda machine: machine.created, reverse=True)
 

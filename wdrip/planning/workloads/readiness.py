@@ -45,15 +45,13 @@ def plan_evictions(
     nodes: Collection[str],
     coming: Sequence[NodeCapacity] = (),
     *,
-    loss_accepted: bool = False,
-    replicated: bool = False,
+    ignores_pinned: bool = False,
     resumed: bool = False,
 ) -> EvictionPlan:
     """Plan a drain without a workload outage. The caller has checked that local volumes may be deleted.
 
     coming: the replacement Nodes that do not exist yet.
-    loss_accepted: a user has accepted the loss of the pods that are tied to these Nodes.
-    replicated: the pool has replicated data, so remove one replica at a time even if `loss_accepted`.
+    ignores_pinned: a user has accepted the loss of the pods that are tied to these Nodes.
     resumed: an earlier step has begun the drain.
     """
     cost = assess_removal(workload, nodes, coming)
@@ -61,9 +59,9 @@ def plan_evictions(
     replicas = count_replicas(workload.pods)
     with_volumes = cost.pods_with_volumes
     # The drain must bring the protected pods back to Ready elsewhere. Unprotected pods may stay down.
-    unprotected = _find_unprotected(cost, replicas, loss_accepted=loss_accepted, replicated=replicated)
+    unprotected = _find_unprotected(cost, replicas, ignores_pinned=ignores_pinned)
     stranded = list(cost.stranded)  # The pods that fit on no other Node.
-    if loss_accepted:
+    if ignores_pinned:
         stranded = [entry for entry in stranded if entry.pod.full_name not in unprotected]
     if stranded:
         return EvictionPlan(blocker=stranded[0].describe())
@@ -143,18 +141,14 @@ def _spare_last_replicas(
     return replace(plan, keep=frozenset({pod.full_name for pod in staying} - moving), after_deletion=False)
 
 
-def _find_unprotected(
-    cost: RemovalCost, replicas: Mapping[str, int], *, loss_accepted: bool, replicated: bool
-) -> set[str]:
+def _find_unprotected(cost: RemovalCost, replicas: Mapping[str, int], *, ignores_pinned: bool) -> set[str]:
     """Return `namespace/name` of the evicted pods that need not become Ready again."""
     with_volumes = cost.pods_with_volumes
     # Do not wait for a workload's only replica if it loses its volume. With several replicas, each must
     # resync before the next is evicted.
     unprotected = {pod.full_name for pod in cost.evicted if replicas.get(pod.workload, 0) <= 1} & with_volumes
-    if loss_accepted:
+    if ignores_pinned:
         unprotected |= {entry.pod.full_name for entry in cost.stranded if entry.pinned}
-        if not replicated:
-            unprotected |= with_volumes
     return unprotected
 
 

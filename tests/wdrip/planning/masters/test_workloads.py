@@ -74,9 +74,9 @@ class Masters(PlannedCluster):
         self.memory = self.memory.model_copy(update={"system_events": events})
 
     def list_deleted(self) -> dict[str, bool]:
-        """Return whether each deletion was ordered, by instance id."""
+        """Return whether each removed master was held instead of deleted, by instance id."""
         targets = (act.target for act in self.log if act.step is StepKind.DELETE_MACHINE)
-        return {target.instance_id: target.ordered for target in targets}
+        return {target.instance_id: bool(target.held_for) for target in targets}
 
 
 def start(masters: int, data: NodeData | None = None) -> tuple[Masters, Host]:
@@ -86,6 +86,10 @@ def start(masters: int, data: NodeData | None = None) -> tuple[Masters, Host]:
     world.data = {first.node_name: data} if data else {}
     world.plan()
     return world, first
+
+
+def list_held(plan: Plan) -> set[str]:
+    return {wait.subject for wait in plan.waits if wait.reason_code == Reason.MACHINE_HELD}
 
 
 planned = pytest.mark.parametrize("begin", [Masters.begin_upgrade, Masters.announce_maintenance])
@@ -102,7 +106,7 @@ def test_broken_master_with_data_leaves_etcd_as_early_as_another_and_gets_no_new
     world.play()
     assert left[0] == left[1]
     assert StepKind.REPLACE_SYSTEM_DISK not in world.steps()
-    assert world.list_deleted() == {broken.id: False}
+    assert world.list_deleted() == {broken.id: data is DATA}
     assert_converges(world)
 
 
@@ -115,11 +119,13 @@ def test_master_does_not_rejoin_after_the_step_has_refused_to_wipe_its_disk():
     assert world.plan().chosen.target.held_for == make_hold_tag(DATA)
 
 
-def test_deleting_the_node_of_a_master_is_an_order():
-    world, first = start(3, DATA)
+@pytest.mark.parametrize("masters", [1, 3])
+def test_master_whose_node_is_deleted_is_replaced_and_held(masters):
+    world, first = start(masters, DATA)
     world.delete_node(first.node_name)
     world.play()
     assert world.list_deleted() == {first.id: True}
+    assert_converges(world)
 
 
 @planned
@@ -127,8 +133,7 @@ def test_deleting_the_node_of_a_master_is_an_order():
 def test_working_master_is_replaced_only_once_it_has_no_data(begin, data):
     world, first = start(1, data)
     begin(world)
-    held = {wait.subject for wait in world.play().waits if wait.reason_code == Reason.MACHINE_HELD}
-    assert (held, world.steps()) == ({first.id}, [])
+    assert (list_held(world.play()), world.steps()) == ({first.id}, [])
     world.data.clear()
     world.play()
     assert world.list_deleted() == {first.id: False}
@@ -142,11 +147,10 @@ def test_change_replaces_the_other_masters_and_waits():
     assert first.id in world.backends
 
 
-def test_ignoring_the_preflight_check_is_an_order():
+def test_ignoring_the_preflight_check_is_no_consent():
     world, first = start(1, DATA)
     world.begin_upgrade(ignores_nodes=True)
-    world.play()
-    assert world.list_deleted() == {first.id: True}
+    assert (list_held(world.play()), world.steps()) == ({first.id}, [])
 
 
 @planned
@@ -199,16 +203,39 @@ def test_stop_uncordons_the_old_master_before_the_new_one_is_drained(masters):
     assert_converges(world)
 
 
-def test_scaling_down_prefers_masters_without_data_and_is_an_order():
-    world, first = start(3)
-    _, leader, newest = world.masters()
-    world.data = {first.node_name: DATA, newest.node_name: DATA}
+def test_scale_down_removes_the_masters_without_data_even_if_their_drains_fail():
+    world, _ = start(3)
+    newest = world.masters()[-1]
+    world.data = {newest.node_name: DATA}
     world.failing[StepKind.DRAIN] = 99
     world.scale(1)
-    world.play()
-    deleted = world.list_deleted()
-    assert (next(iter(deleted)), list(deleted.values())) == (leader.id, [True, True])
+    assert (list_held(world.play()), world.masters()) == (set(), [newest])
     assert world.memory.masters_scaled_from == 1
+
+
+@pytest.mark.parametrize("masters", [3, 5])
+def test_scale_down_stops_at_the_odd_number_that_keeps_every_master_with_data(masters):
+    world, _ = start(masters)
+    with_data = world.masters()[-2:]
+    world.data = {master.node_name: DATA for master in with_data}
+    world.scale(1)
+    plan = world.play()
+    assert (list_held(plan), plan.masters_settled) == ({master.id for master in with_data}, True)
+    assert len(world.backends) == len(world.masters()) == 3
+    assert not any(world.is_cordoned(master) or master.id not in world.backends for master in with_data)
+    del world.data[with_data[0].node_name]
+    assert (list_held(world.play()), world.masters()) == (set(), with_data[1:])
+
+
+def test_scale_down_neither_removes_nor_launches_a_master_while_volumes_cannot_be_read():
+    world, _ = start(3)
+    world.scale(1)
+    world.play(until=StepKind.DELETE_MACHINE)
+    world.data = {master.node_name: UNKNOWN for master in world.masters()}
+    assert (len(list_held(world.play())), len(world.masters())) == (1, 2)
+    world.data.clear()
+    assert (list_held(world.play()), len(world.masters())) == (set(), 1)
+    assert StepKind.LAUNCH_MASTER not in world.steps()
 
 
 def test_wait_of_a_change_names_the_claim_the_pod_and_the_command_despite_long_names():

@@ -5,11 +5,11 @@ import re
 import tarfile
 import threading
 import time
-from contextlib import AbstractContextManager
 from dataclasses import dataclass
-from http.client import HTTPResponse
 from pathlib import Path
 from queue import Empty, SimpleQueue
+
+from urllib3 import HTTPResponse
 
 from wdrip.errors import InvalidInput, PermanentError, TemporaryError
 from wdrip.package.store import Report, cached
@@ -20,8 +20,8 @@ from wdrip.package.transfer import (
     TransferError,
     open_url,
     read_text,
-    split_credentials,
     wait_to_retry,
+    without_credentials,
 )
 from wdrip.package.versions import companions
 
@@ -104,7 +104,7 @@ class OfficialSite:
     """
 
     def __init__(self, cache: Path, report: Report, opener: Opener = open_url, mirror: str = "") -> None:
-        public, _ = split_credentials(mirror)
+        public = without_credentials(mirror)
         if mirror and not mirror.startswith(("https://", "http://")):
             raise InvalidInput(MIRROR, f"{public!r} is not a URL", "write it like https://mirror.example")
         self._downloads = cache / "downloads"
@@ -113,7 +113,7 @@ class OfficialSite:
         self._mirror = public.rstrip("/")
         self._mirror_with_credentials = mirror.rstrip("/")
 
-    def _opener(self, url: str, timeout: float, *start: int) -> AbstractContextManager[HTTPResponse]:
+    def _opener(self, url: str, timeout: float, *start: int) -> HTTPResponse:
         """Add the mirror's credentials only here, so that no message has them."""
         return self._open_url(self._mirror_with_credentials + url.removeprefix(self._mirror), timeout, *start)
 

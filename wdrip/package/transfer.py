@@ -1,18 +1,19 @@
 """Reads files over HTTP on networks that are slow or drop connections."""
 
-import base64
 import hashlib
 import re
+import ssl
 import time
-import urllib.error
-import urllib.parse
-import urllib.request
 from collections.abc import Iterator
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import contextmanager
 from http import HTTPStatus
-from http.client import HTTPException, HTTPResponse
+from itertools import islice
 from pathlib import Path
 from typing import Protocol
+
+import requests
+from urllib3 import HTTPResponse
+from urllib3.exceptions import HTTPError
 
 from wdrip.package.store import Report
 
@@ -29,9 +30,7 @@ _CHUNK = 1 << 20
 class Opener(Protocol):
     """Requests a URL from byte `start` on, with a time limit in seconds for each wait."""
 
-    def __call__(
-        self, url: str, timeout: float, start: int = 0, /
-    ) -> AbstractContextManager[HTTPResponse]: ...
+    def __call__(self, url: str, timeout: float, start: int = 0, /) -> HTTPResponse: ...
 
 
 class TransferError(Exception):
@@ -42,31 +41,31 @@ class TransferError(Exception):
         self.status = status
 
 
-def split_credentials(url: str) -> tuple[str, str]:
-    """Return the URL without `USER:PASSWORD@`, and those credentials; empty if it has none."""
-    found = re.fullmatch(r"(\w+://|)([^/]*)@(.*)", url)
-    return (found[1] + found[3], urllib.parse.unquote(found[2])) if found else (url, "")
+def without_credentials(url: str) -> str:
+    return re.sub(r"^(\w+://|)[^/]*@", r"\1", url)
 
 
-def open_url(url: str, timeout: float, start: int = 0) -> AbstractContextManager[HTTPResponse]:
-    url, credentials = split_credentials(url)
-    # Only the projects' https addresses come here, or the user's mirror of them.
-    request = urllib.request.Request(url, headers={"Range": f"bytes={start}-"} if start else {})  # noqa: S310
-    if credentials:
-        encoded = base64.b64encode(credentials.encode()).decode()
-        request.add_unredirected_header("Authorization", f"Basic {encoded}")
-    response: HTTPResponse = urllib.request.urlopen(request, timeout=timeout)  # noqa: S310
-    return response
+def open_url(url: str, timeout: float, start: int = 0) -> HTTPResponse:
+    headers = {"Accept-Encoding": "identity", **({"Range": f"bytes={start}-"} if start else {})}
+    # A company's mirror needs the system's CAs, and requests would use only its own.
+    trusted = ssl.get_default_verify_paths().cafile or True
+    response = requests.get(url, headers=headers, stream=True, timeout=timeout, verify=trusted)
+    if not response.ok:
+        response.close()
+        raise TransferError(f"HTTP Error {response.status_code}: {response.reason}", response.status_code)
+    return response.raw
 
 
 @contextmanager
 def _network_errors() -> Iterator[None]:
     try:
         yield
-    except urllib.error.HTTPError as error:
-        raise TransferError(str(error), error.code) from error
-    except (OSError, HTTPException) as error:
-        raise TransferError(str(getattr(error, "reason", None) or error).strip()) from error
+    except (OSError, HTTPError) as error:
+        # The outer errors repeat the URL, which may contain a password.
+        cause: BaseException = error
+        while cause.__context__:
+            cause = cause.__context__
+        raise TransferError(re.sub(r"[^/\s]*@", "", str(cause)).strip()) from None
 
 
 def wait_to_retry(error: TransferError, failures: int) -> None:
@@ -81,11 +80,10 @@ def wait_to_retry(error: TransferError, failures: int) -> None:
 def read_text(opener: Opener, url: str, timeout: float) -> tuple[str, bool]:
     """Return a small file, and whether the server marked its end. Raises TransferError."""
     with _network_errors(), opener(url, timeout) as response:
-        length = response.length
-        content = response.read(_CHUNK)
-    if len(content) < min(length or 0, _CHUNK):
-        raise TransferError("the connection closed early")
-    return content.decode("ascii", errors="replace"), length is not None or response.chunked
+        has_end = response.length_remaining is not None or response.chunked
+        # Unlike `read`, this raises an error if the connection closes early.
+        content = b"".join(islice(response.stream(1024), _CHUNK // 1024))
+    return content.decode("ascii", errors="replace"), has_end
 
 
 class Transfer:
@@ -159,7 +157,7 @@ class Transfer:
     def _find_range(self, response: HTTPResponse) -> tuple[int, int | None]:
         """Return the offset of the response in the file, and the file's size if it is known."""
         if response.status != HTTPStatus.PARTIAL_CONTENT:
-            return 0, response.length
+            return 0, response.length_remaining
         found = re.match(r"bytes (\d+)-\d+/(\d+)?", response.headers.get("Content-Range", ""))
         if found is None or int(found[1]) > self.size:
             self._path.write_bytes(b"")

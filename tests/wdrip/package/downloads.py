@@ -4,16 +4,15 @@ import hashlib
 import io
 import tarfile
 import tempfile
-import urllib.error
-from email.message import Message
-from http.client import HTTPResponse
 from pathlib import Path
-from types import SimpleNamespace
+
+from urllib3 import HTTPResponse
 
 from wdrip.package import official
 from wdrip.package.archive import Member, Members, write_tar
 from wdrip.package.container_image import ContainerImage, write_image
 from wdrip.package.official import Download
+from wdrip.package.transfer import TransferError
 from wdrip.package.versions import companions
 
 # Prints what the real one prints for `config images list`, with another CoreDNS than the table's.
@@ -104,8 +103,6 @@ class Downloads:
         if self.down:
             raise self.down
         if url not in self.files:
-            raise urllib.error.HTTPError(url, 404, "Not Found", Message(), None)
-        sent = b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%b" % (len(self.files[url]), self.files[url])
-        response = HTTPResponse(SimpleNamespace(makefile=lambda _mode: io.BytesIO(sent)))  # type: ignore[arg-type]
-        response.begin()
-        return response
+            raise TransferError("HTTP Error 404: Not Found", 404)
+        headers = {"Content-Length": str(len(self.files[url]))}
+        return HTTPResponse(io.BytesIO(self.files[url]), headers, status=200, preload_content=False)

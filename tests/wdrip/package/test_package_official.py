@@ -1,6 +1,5 @@
 import socket
 import threading
-import urllib.error
 from pathlib import Path
 
 import pytest
@@ -10,6 +9,7 @@ from wdrip.errors import InvalidInput, PermanentError, TemporaryError
 from wdrip.package import official
 from wdrip.package.archive import Member
 from wdrip.package.official import Download, OfficialSite, published_checksum, unpack
+from wdrip.package.transfer import TransferError
 
 SHA256 = "a" * 64
 RUNC = official.runc("1.5.3", "amd64")
@@ -31,9 +31,9 @@ def test_reachable_downloads_have_no_blocker(tmp_path: Path, downloads: Download
 @pytest.mark.parametrize(
     "problem",
     [
-        urllib.error.URLError(socket.gaierror(-2, "Name or service not known")),
+        socket.gaierror(-2, "Name or service not known"),
         TimeoutError("timed out"),
-        urllib.error.HTTPError("https://x.test", 503, "Service Unavailable", None, None),  # type: ignore[arg-type]
+        TransferError("HTTP Error 503: Service Unavailable", 503),
     ],
 )
 def test_unreachable_site_is_reported_with_its_reason(
@@ -161,7 +161,7 @@ def test_archive_of_another_layout_is_rejected(tmp_path: Path) -> None:
 @pytest.mark.parametrize("mirror", ["", "https://mirror.example"])
 def test_a_missing_file_is_blamed_on_the_mirror_only_if_there_is_one(tmp_path, mirror):
     def not_found(url, timeout):
-        raise urllib.error.HTTPError(url, 404, "Not Found", None, None)
+        raise TransferError("HTTP Error 404: Not Found", 404)
 
     with pytest.raises(InvalidInput) as raised:
         OfficialSite(tmp_path, print, not_found, mirror).fetch(RUNC)

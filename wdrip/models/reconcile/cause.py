@@ -25,6 +25,8 @@ class Denial(StrEnum):
     """It does not accept the access key, its secret or its token."""
     PERMISSION = "permission"
     """The credentials are valid, but lack a permission."""
+    ACCOUNT = "account"
+    """The account owes money, or its balance is too low."""
 
 
 _DENIALS = {
@@ -35,6 +37,8 @@ _DENIALS = {
     Denial.PERMISSION: re.compile(
         r"the credentials lack \S+|a Deny statement \(.*\) forbids|grant the access key's user the permission"
     ),
+    # Not `InstanceExpired`: a machine whose subscription has expired must get a replacement.
+    Denial.ACCOUNT: re.compile(r"Account\.Arrearage|DiskInArrears|NotEnoughBalance|InsufficientBalance"),
 }
 """How `wdrip.clients.errors` words these errors. A failed step leaves only its error's text."""
 

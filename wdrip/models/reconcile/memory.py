@@ -191,6 +191,10 @@ class KnownMachine(WorkflowState):
     """See `MachineState.spec`."""
     spot: bool = Field(False, exclude_if=lambda spot: not spot)
     reclaim: Reclaim | None = Field(None, exclude_if=lambda reclaim: reclaim is None)
+    locked: bool = Field(False, exclude_if=lambda locked: not locked)
+    """True if ECS has locked it, e.g. for an overdue payment."""
+    unlocked: AwareDatetime | None = Field(None, exclude_if=lambda unlocked: unlocked is None)
+    """When its lock was seen to have ended; None if that was not within the last hour."""
 
 
 class Stall(WorkflowState):
@@ -235,7 +239,6 @@ class PoolMemory(WorkflowState):
     """The autoscaler's last decision; None if it made none."""
     size_limit: int | None = None
     """The most machines that the user wants: `autoscaling.max`, or else `desiredCapacity`."""
-    limit_changed: AwareDatetime | None = None
     machines: int = 0
     """How many machines it has that are not held."""
     ordered_removals: int | None = None

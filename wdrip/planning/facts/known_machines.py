@@ -7,6 +7,7 @@ from wdrip import names
 from wdrip.models.observation.cluster import ClusterObservation, MachineState
 from wdrip.models.reconcile.memory import (
     RETENTION,
+    Attempt,
     KnownMachine,
     Memory,
     Outcome,
@@ -14,6 +15,9 @@ from wdrip.models.reconcile.memory import (
     Reclaim,
 )
 from wdrip.models.reconcile.step_kind import StepKind
+from wdrip.planning.facts.local_data import mark_restored
+from wdrip.planning.facts.remediation import REMEDIATIONS
+from wdrip.planning.facts.retries import RECENT
 from wdrip.planning.facts.topology import (
     nodes_by_name,
 )
@@ -23,6 +27,14 @@ JOIN_DEADLINE = timedelta(minutes=10)
 
 MAX_ABSENT = 200
 """How many machines that no longer exist are retained in the memory."""
+
+_PREVENTED_BY_LOCKS = frozenset(
+    {
+        *REMEDIATIONS,
+        *(StepKind.START_MACHINE, StepKind.SHRINK_POOL),
+        *(StepKind.JOIN_WORKER, StepKind.JOIN_ETCD, StepKind.JOIN_CONTROL_PLANE),
+    }
+)
 
 
 def retain_workers(memory: Memory) -> Memory:
@@ -73,7 +85,10 @@ def was_removed_by_wdrip(memory: Memory, instance_id: str) -> bool:
 def update_machines(memory: Memory, observation: ClusterObservation) -> dict[str, KnownMachine]:
     """Return the existing machines, and those that disappeared within the last day."""
     at = observation.at
-    existing = {machine.instance_id: _known_machine(machine, at) for machine in observation.machines}
+    existing = {
+        machine.instance_id: _known_machine(machine, memory.machines.get(machine.instance_id), at)
+        for machine in observation.machines
+    }
     absent = [
         (instance, known)
         for instance, known in memory.machines.items()
@@ -91,7 +106,10 @@ def update_machines(memory: Memory, observation: ClusterObservation) -> dict[str
     }
 
 
-def _known_machine(machine: MachineState, at: datetime) -> KnownMachine:
+def _known_machine(machine: MachineState, before: KnownMachine | None, at: datetime) -> KnownMachine:
+    unlocked = None
+    if before is not None and not machine.lock:
+        unlocked = at if before.locked else before.unlocked
     return KnownMachine(
         role=machine.role,
         node_pool=machine.node_pool,
@@ -103,6 +121,25 @@ def _known_machine(machine: MachineState, at: datetime) -> KnownMachine:
         spec=machine.spec,
         spot=machine.spot,
         reclaim=Reclaim.ANNOUNCED if machine.is_reclaimed else None,
+        locked=bool(machine.lock),
+        unlocked=unlocked if unlocked and at - RECENT < unlocked <= at else None,
+    )
+
+
+def forget_locked_attempts(memory: Memory, machines: Mapping[str, KnownMachine]) -> Memory:
+    """Return the memory without the failures that a lock may have caused, for the locks that have ended.
+
+    They say nothing about the machine, so they must neither delay a retry nor count towards giving up.
+    """
+
+    def is_obsolete(attempt: Attempt) -> bool:
+        unlocked = machines[attempt.subject].unlocked if attempt.subject in machines else None
+        has_failed = attempt.outcome is Outcome.FAILED and attempt.step in _PREVENTED_BY_LOCKS
+        return has_failed and unlocked is not None and attempt.started < unlocked
+
+    attempts = tuple(attempt for attempt in memory.attempts if not is_obsolete(attempt))
+    return (
+        memory if len(attempts) == len(memory.attempts) else memory.model_copy(update={"attempts": attempts})
     )
 
 

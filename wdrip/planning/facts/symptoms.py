@@ -22,7 +22,12 @@ from wdrip.models.reconcile.memory import (
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.etcd.consistency import last_comparison, update_comparisons
 from wdrip.planning.facts import leases
-from wdrip.planning.facts.known_machines import update_joined, update_machines, was_removed_by_wdrip
+from wdrip.planning.facts.known_machines import (
+    forget_locked_attempts,
+    update_joined,
+    update_machines,
+    was_removed_by_wdrip,
+)
 from wdrip.planning.facts.local_data import update_local_data
 from wdrip.planning.facts.network_check import update_network_check
 from wdrip.planning.facts.overload import update_loads
@@ -87,6 +92,7 @@ def refresh_memory(
     """
     memory = _record_starts(_drop_future_entries(memory, observation.at), observation)
     machines = update_machines(memory, observation)
+    memory = forget_locked_attempts(memory, machines)
     joined = update_joined(memory, observation, machines, setup_time)
     first_seen = _update_first_seen(memory, observation, machines, joined)
     differing_ids, compared_at, comparison_failed = _update_last_comparison(memory, observation)

@@ -225,15 +225,19 @@ class _PoolHealer:
     def _retry_start(self, machine: MachineState) -> Act | None:
         """Retry the failed start of a held machine now and then, because its type may be in stock again.
 
-        A held machine that has run since then was stopped by a user, and stays stopped.
+        It is also started when ECS has lifted its lock. Otherwise a held machine that has run since its last
+        failed start was stopped by a user, and stays stopped. So does one whose Node a user has deleted.
         """
         plane, subject = self.plane, machine.instance_id
+        if plane.is_paused(subject) or plane.was_node_deleted(machine):
+            return None
         last = plane.memory.last(subject, StepKind.START_MACHINE)
-        if last is None or last.outcome is not Outcome.FAILED:
-            return None
-        if plane.at < last.finished + MAX_PAUSE or plane.is_paused(subject):
-            return None
-        return self._act(StepKind.START_MACHINE, machine, f"{subject} is held, and may start now")
+        known = plane.memory.machines.get(subject)
+        is_due = last is not None and last.outcome is Outcome.FAILED and plane.at >= last.finished + MAX_PAUSE
+        if known and known.unlocked and (last is None or last.started < known.unlocked):
+            is_due = True
+        message = f"{subject} is held, and may start now"
+        return self._act(StepKind.START_MACHINE, machine, message) if is_due else None
 
     def _retry_join(self, machine: MachineState) -> Act | None:
         """Retry the failed join of a held machine now and then, because a user may have repaired its disk.
@@ -467,7 +471,5 @@ class _PoolHealer:
             node_name=machine.node_name,
             zone_id=machine.zone_id,
             node_pool=self.name,
-            # `ordered` means that a user requested the removal, so local volumes may be deleted too.
-            ordered=step.traits.replaces and self.plane.was_node_deleted(machine),
         )
         return Act(step=step, target=target, reason=reason, group=pool_group(self.name))

@@ -1,7 +1,7 @@
 """Hands the recorded changes after a snapshot to the machine that replays them."""
 
 from collections.abc import Iterable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -18,7 +18,7 @@ from wdrip.models.backup.deltas import DeltaEvent
 from wdrip.models.backup.index import BackupEntry
 from wdrip.nodes.replay import NO_CHANGES, ReplayFile
 from wdrip.store.deltas import DamagedDeltaError, ForkedDeltaError
-from wdrip.store.replay import merge_events, write_replay_file
+from wdrip.store.replay import KeyChange, KeyGap, merge_events, write_replay_file
 from wdrip.store.timeline import TimelineStore
 
 
@@ -37,19 +37,29 @@ def publish_changes(
         return
     store = TimelineStore(bucket, base.name, base.cluster_uid)
     password = password or store.secrets.newest(base.date).backup_key
-    key = names.backup_dump_key(base.name, base.date, f"replay-{uuid4().hex[:12]}")
-    with TemporaryDirectory(prefix="wdrip-replay-") as folder:
-        path = Path(folder, "changes")
+    with ExitStack() as stack:
         try:
-            events = _until_cancelled(store.events(base.history, base.revision, revision))
-            changes = write_replay_file(merge_events(events), path, password)
+            changes = merge_events(_until_cancelled(store.events(base.history, base.revision, revision)))
+            published = stack.enter_context(publish_replay(bucket, base, changes, password))
         except DamagedDeltaError as error:
             if is_unusable(error, base):
                 store.mark_damaged(error)
             raise
+        yield published
+
+
+@contextmanager
+def publish_replay(
+    bucket: Bucket, base: BackupEntry, changes: Iterable[KeyChange | KeyGap], password: str
+) -> Iterator[ReplayFile]:
+    """Put the encrypted file that replays these changes into the bucket, until the context ends."""
+    key = names.backup_dump_key(base.name, base.date, f"replay-{uuid4().hex[:12]}")
+    with TemporaryDirectory(prefix="wdrip-replay-") as folder:
+        path = Path(folder, "changes")
+        written = write_replay_file(changes, path, password)
         bucket.upload(key, path)
     try:
-        yield replace(changes, url=bucket.presigned_get(key, URL_SECONDS))
+        yield replace(written, url=bucket.presigned_get(key, URL_SECONDS))
     finally:
         # If this fails, retention deletes the object together with the snapshot.
         with suppress(WdripError):

@@ -68,8 +68,8 @@ class RecoveryIdentity(ActivityGroup):
         # Newer credentials may have a key for Secrets that neither the backup nor this cluster uses.
         bundle = credentials.bundle if record.reads_encrypted else _without_secretbox_key(credentials.bundle)
         encrypted_since_snapshot = is_own_backup and record.reads_encrypted and not bundle.secretbox_key
-        if task.plan.point and encrypted_since_snapshot:
-            # A point-in-time recovery may replay Secrets that were encrypted with the cluster's current key.
+        if (task.plan.point or task.plan.takes_last_changes) and encrypted_since_snapshot:
+            # The recovery may replay Secrets that were encrypted with the cluster's current key.
             bundle = replace(bundle, secretbox_key=read_bundle(self._clients, record).secretbox_key)
         try:
             # Called only for its check that the recovered cluster can read the backup's Secrets.

@@ -79,6 +79,11 @@ class RecoverySizes(ActivityGroup):
         stored = read_stored_objects(self._clients, record)
         machines = self._count_workers(record)
         with fail_on_refusal(), cluster_api(self._clients, record) as api:
+            if task.is_current and _has_observed_crds(api, stored):
+                # The restored sizes are the last requested ones. The copy lacks the requests that were made
+                # during the recovery.
+                _update_crds(api)
+                return ()
             # If a CRD was terminating at the backup, wait until it is gone, or it would delete new objects.
             # To unblock that, `await_crds` removes wdrip's finalizer from the NodePools in `releasable`.
             releasable = stored.with_terminating(_list_backup_only_pools(api, stored)) if stored else None
@@ -98,6 +103,12 @@ class RecoverySizes(ActivityGroup):
             if role == names.ROLE_WORKER and (pool := instance.tags.get(names.TAG_NODE_POOL)):
                 counts[pool] += 1
         return dict(counts)
+
+
+def _has_observed_crds(api: ClusterApi, stored: StoredObjects | None) -> bool:
+    """False if a CRD was deleted with its objects, which only the stored copy can bring back."""
+    observed = stored.definitions if stored else {}
+    return all(crd.is_usable and crd.uid == observed.get(crd.name, crd.uid) for crd in read_crds(api))
 
 
 def _update_crds(api: ClusterApi) -> None:

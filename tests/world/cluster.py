@@ -63,6 +63,8 @@ class SimulatedCluster(Machines):
     backups: int = 0
     broken_rules: list[str] = field(default_factory=list)
     changed: Condition = field(default_factory=Condition)
+    fenced: set[str] = field(default_factory=set)
+    """Instance ids of masters whose API server a recovery has stopped."""
     untagged: set[str] = field(default_factory=set)
     """Instance ids of machines that have lost their tags."""
     unseen: set[str] = field(default_factory=set)

@@ -16,6 +16,9 @@ UNREPLAYED_PREFIXES = (
 )
 """The etcd keys that stay as in the snapshot. wdrip's own include the marker that identifies the snapshot."""
 
+MAX_FILLER_WRITES = 100_000
+"""Without `--bump-revision`, each revision takes a write. This many take about a minute."""
+
 
 @dataclass(frozen=True)
 class ReplayFile:
@@ -52,21 +55,31 @@ class KeyDigest(BaseModel):
     keys: int
 
 
-def replay_changes(changes: ReplayFile, ip: str) -> NodeOperation:
+def replay_changes(changes: ReplayFile, ip: str, seen_revision: int = 0) -> NodeOperation:
     """Apply the recorded changes to the restored etcd. The output has the format of `restore_etcd`.
 
+    seen_revision: the highest revision that clients may have seen. etcd's revision is raised above it, unless
+        that takes more than MAX_FILLER_WRITES.
     Fails with NOT_IN_TIME, NO_SPACE, DOWNLOAD_FAILED, WRONG_KEY or SNAPSHOT_CORRUPTED.
     """
     parts = ("etcd", "fetch", "snapshot", "replay")
-    return render("replay-changes", {**changes.parameters, "IP": ip}, parts=parts, private=changes.private)
+    revisions = {"SEEN_REVISION": str(seen_revision), "MAX_FILLER_WRITES": str(MAX_FILLER_WRITES)}
+    parameters = {**changes.parameters, "IP": ip, **revisions}
+    return render("replay-changes", parameters, parts=parts, private=changes.private)
+
+
+def list_key_ranges() -> list[tuple[bytes, bytes]]:
+    """Return the first key and the end of each range of keys between the UNREPLAYED_PREFIXES, in order."""
+    prefixes = sorted(UNREPLAYED_PREFIXES)
+    # Incrementing the last byte of a prefix gives the first key after all keys with that prefix.
+    starts = [b"\x01", *(prefix[:-1] + bytes([prefix[-1] + 1]) for prefix in prefixes)]
+    return list(zip(starts, [*prefixes, b"\xff"], strict=True))
 
 
 def render_key_ranges() -> str:
-    """Return the ranges of keys between the UNREPLAYED_PREFIXES, as `key-digest.sh` reads them."""
-    prefixes = sorted(prefix.decode() for prefix in UNREPLAYED_PREFIXES)
-    # Incrementing the last character of a prefix gives the first key after all keys with that prefix.
-    starts = [r"\x01", *(prefix[:-1] + chr(ord(prefix[-1]) + 1) for prefix in prefixes)]
-    return "\n".join(f"{start} {end}" for start, end in zip(starts, [*prefixes, r"\xff"], strict=True))
+    """Return `list_key_ranges` for a script: one range on each line, with the escapes of printf."""
+    keys = ([key.decode("latin-1").encode("unicode_escape") for key in keys] for keys in list_key_ranges())
+    return b"\n".join(map(b" ".join, keys)).decode()
 
 
 def find_key_digest(output: str) -> KeyDigest | None:

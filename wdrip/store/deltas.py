@@ -10,10 +10,12 @@ import base64
 import hashlib
 import hmac
 import re
+import sys
 import zlib
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from itertools import islice
+from pathlib import Path
 
 from pydantic_core import from_json
 
@@ -21,11 +23,12 @@ from wdrip.clients.oss import Bucket
 from wdrip.errors import PermanentError
 from wdrip.models.backup.deltas import Delta, DeltaEvent, deltas_folder, from_milliseconds
 from wdrip.planning.backup.timeline import describe_fork
-from wdrip.security.snapshot_cipher import decrypt_bytes
+from wdrip.security.snapshot_cipher import decrypt_bytes, read_decrypted
 
 _SIGNATURE_BYTES = 64
 _NOT_AUTHENTIC = "it is truncated, changed, renamed or from another cluster"
 _CHUNK_BYTES = 1 << 20
+_PARSING_ERRORS = (PermanentError, ValueError, KeyError, TypeError, OverflowError, zlib.error)
 _GZIP_COMMENT = re.compile(rb"\x1f\x8b\x08\x10.{6}([ -~]*)\0", re.DOTALL)
 
 
@@ -93,6 +96,16 @@ def sign_delta(key: str, ciphertext: bytes, password: str) -> bytes:
     return signature.hexdigest().encode()
 
 
+def read_event_file(path: Path, password: str) -> Iterator[DeltaEvent]:
+    """Yield the events of an encrypted file with a delta's lines, in any order. Raises PermanentError."""
+    try:
+        for line in _decompress_lines(read_decrypted(path, password)):
+            yield _parse_event(line, 1, sys.maxsize)
+    except _PARSING_ERRORS:
+        # The cause is dropped, because it may quote a value.
+        raise PermanentError("the master's changes are not a list of events") from None
+
+
 def _read_events(delta: Delta, ciphertext: bytes, password: str) -> Iterator[DeltaEvent]:
     revision = delta.first_revision
     try:
@@ -100,7 +113,7 @@ def _read_events(delta: Delta, ciphertext: bytes, password: str) -> Iterator[Del
             event = _parse_event(line, revision, delta.last_revision)
             revision = event.revision
             yield event
-    except (PermanentError, ValueError, KeyError, TypeError, OverflowError, zlib.error):
+    except _PARSING_ERRORS:
         # The cause is dropped, because it may quote a value.
         raise DamagedDeltaError(
             delta, "its content is not a list of events with the expected revisions"

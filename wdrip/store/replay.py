@@ -36,6 +36,14 @@ class KeyChange(NamedTuple):
     """None for a deletion."""
 
 
+class KeyGap(NamedTuple):
+    """A range in which no key exists any more."""
+
+    start: bytes
+    end: bytes
+    """Exclusive."""
+
+
 def merge_events(events: Iterable[DeltaEvent]) -> Iterator[KeyChange]:
     """Yield the last change of each key, in the events' order. All events are read before the first result.
 
@@ -76,7 +84,7 @@ def _decrypt_value(cipher: AESGCM, stored: bytes | None) -> bytes | None:
     return None if stored is None else cipher.decrypt(stored[:_NONCE_BYTES], stored[_NONCE_BYTES:], None)
 
 
-def write_replay_file(changes: Iterable[KeyChange], path: Path, password: str) -> ReplayFile:
+def write_replay_file(changes: Iterable[KeyChange | KeyGap], path: Path, password: str) -> ReplayFile:
     """Write the file that `replay.sh` applies, and return its description without a URL."""
     count = size = 0
 
@@ -98,7 +106,7 @@ def write_replay_file(changes: Iterable[KeyChange], path: Path, password: str) -
     return ReplayFile(count, size, digest.hexdigest())
 
 
-def _group_operations(changes: Iterable[KeyChange]) -> Iterator[list[bytes]]:
+def _group_operations(changes: Iterable[KeyChange | KeyGap]) -> Iterator[list[bytes]]:
     """Yield the operations of each transaction."""
     group, size = list[bytes](), 0
     for operation in map(_render_operation, changes):
@@ -111,7 +119,9 @@ def _group_operations(changes: Iterable[KeyChange]) -> Iterator[list[bytes]]:
         yield group
 
 
-def _render_operation(change: KeyChange) -> bytes:
+def _render_operation(change: KeyChange | KeyGap) -> bytes:
+    if isinstance(change, KeyGap):
+        return b'{"request_delete_range":{"key":"%s","range_end":"%s"}}' % tuple(map(b64encode, change))
     if change.value is None:
         return b'{"request_delete_range":{"key":"%s"}}' % b64encode(change.key)
     return b'{"request_put":{"key":"%s","value":"%s"}}' % (b64encode(change.key), b64encode(change.value))

@@ -18,6 +18,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.create.addons import Addons
     from activities.recovery.endpoint import RecoveryEndpoint
     from activities.recovery.identity import RecoveryIdentity
+    from activities.recovery.last_changes import RecoveryLastChanges
     from activities.recovery.masters import RecoveryMasters
     from activities.recovery.objects import RecoveryAddons, RecoverySizes
     from activities.recovery.old_machines import OldMachines, RecoveryPreflight
@@ -151,12 +152,34 @@ STAGE_SPECS: Mapping[Stage, StageSpec] = {
         "Start etcd as a new cluster from backup {date}",
         minutes=60,
     ),
+    Stage.CATCH_UP: StageSpec(
+        RecoveryLastChanges.catch_up,
+        "Catch up with the old masters",
+        "the old masters' changes since the backup to be copied to the new master",
+        "Copy the old masters' changes while they still serve",
+        minutes=60,
+    ),
     Stage.LOOK_AGAIN: StageSpec(
         RecoveryPreflight.confirm_quorum_lost,
         "Check that the quorum is still lost",
         "a last check of etcd's members and the API server",
         "Check whether etcd still has no quorum",
         minutes=10,
+    ),
+    Stage.TAKE_LAST_CHANGES: StageSpec(
+        RecoveryLastChanges.take_last_changes,
+        "Take the old masters' last changes",
+        "the old API servers to stop, and their last changes to be copied to the new master",
+        "Stop the old API servers, and copy their last changes",
+        minutes=30,
+        rollback=Rollback(
+            "start-old-api-servers",
+            RecoveryLastChanges.unfence_old_masters,
+            "Start the old API servers again",
+            "the old masters to start their kubelets",
+            # Retry for long: the cluster has no API server until then.
+            minutes=60,
+        ),
     ),
     Stage.SET_OLD_ASIDE: StageSpec(
         OldMachines.stop_old_machines,

@@ -167,6 +167,11 @@ class Recover:
                     type=BACKUP_REFUSED,
                     non_retryable=True,
                 )
+            case Stage.CATCH_UP:
+                self._task = self._task.model_copy(update={"last_changes": result})
+            case Stage.TAKE_LAST_CHANGES:
+                self._task = self._task.model_copy(update={"last_changes": result})
+                self._notes.append(result.describe())
             case Stage.SET_OLD_ASIDE:
                 self._old = result
             case Stage.ADOPT_IDENTITY:

@@ -13,6 +13,7 @@ def snapshot(world: World) -> dict[str, object]:
         {
             "machines": world.machines,
             "hosts": {key: (host.record, host.status) for key, host in world.cluster.hosts.items()},
+            "fenced": world.cluster.fenced,
             "secrets": world.secrets,
             "identity": world.identity,
             "backends": world.cluster.backends,

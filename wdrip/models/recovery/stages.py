@@ -3,7 +3,7 @@
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
-from wdrip.models.recovery.plan import SizesChoice, Stage
+from wdrip.models.recovery.plan import RecoveryPlan, SizesChoice, Stage
 
 
 @dataclass(frozen=True)
@@ -31,7 +31,9 @@ TRAITS: Mapping[Stage, StageTraits] = {
     Stage.BUILD_MASTER: StageTraits(needs=frozenset({Stage.STAGE_IDENTITY})),
     Stage.PROVE_BACKUP: StageTraits(needs=frozenset({Stage.BUILD_MASTER})),
     Stage.RESTORE_ETCD: StageTraits(needs=frozenset({Stage.PROVE_BACKUP})),
+    Stage.CATCH_UP: StageTraits(needs=_RESTORED),
     Stage.LOOK_AGAIN: StageTraits(),  # Confirms that the quorum is still lost.
+    Stage.TAKE_LAST_CHANGES: StageTraits(needs=_RESTORED | {Stage.CATCH_UP}, disruptive=True),
     Stage.SET_OLD_ASIDE: StageTraits(needs=_RESTORED, disruptive=True),
     Stage.START_CONTROL_PLANE: StageTraits(needs=_RESTORED),
     Stage.CLEAN_STALE: StageTraits(needs=frozenset({Stage.START_CONTROL_PLANE})),
@@ -96,6 +98,19 @@ def list_stages(
         first = next(position for position, stage in enumerate(chosen) if TRAITS[stage].disruptive)
         chosen.insert(first, Stage.LOOK_AGAIN)  # Confirm that the quorum is still lost.
     return tuple(chosen)
+
+
+def with_last_changes(plan: RecoveryPlan) -> RecoveryPlan:
+    """Add the stages that copy the old masters' changes, if the plan is for the cluster's own newest state.
+
+    They come before any API server runs on the new master, so they undo nothing that the recovery writes.
+    """
+    if not plan.takes_last_changes:
+        return plan
+    steps = list(plan.steps)
+    steps.insert(steps.index(Stage.RESTORE_ETCD) + 1, Stage.CATCH_UP)
+    steps.insert(steps.index(Stage.SET_OLD_ASIDE), Stage.TAKE_LAST_CHANGES)
+    return plan.model_copy(update={"steps": tuple(steps)})
 
 
 def missing_prerequisites(stage: Stage, done: Collection[Stage]) -> frozenset[Stage]:

@@ -1,0 +1,37 @@
+#!/bin/bash
+# Prints the state of this master's etcd member, if it responds. With WDRIP_FENCE, it first stops the API server.
+endpoint=https://$WDRIP_IP:2379
+
+# Without its kubelet, the API server stays down until unfence-api-server.sh runs or the machine restarts.
+fence_api_server() {
+    local processes process
+    exec 7>/run/wdrip/fence.lock
+    flock 7
+    # Cloud Assistant may deliver this command after the rollback's.
+    [[ ! -e /run/wdrip/unfenced-$WDRIP_FENCE ]] || fail 1 "this recovery was rolled back"
+    systemctl stop kubelet
+    # The processes are killed directly, because containerd may be what is broken. ps exits with 1 if it finds none.
+    processes=$(ps -C kube-apiserver -o pid=) || (($? == 1))
+    for process in $processes; do
+        kill -KILL "$process" || [[ ! -e /proc/$process ]]
+    done
+    exec 7>&-
+    say "the API server is stopped"
+}
+
+[[ -z $WDRIP_FENCE ]] || fence_api_server
+process=$(find_member_process)
+if ((process == 0)) || ! status=$(etcd_at "$endpoint" endpoint status --write-out=json); then
+    say "etcd does not respond"
+    exit 0
+fi
+quorum=false
+if wait_until "$WDRIP_QUORUM_SECONDS" "etcd's quorum" etcd_at "$endpoint" --command-timeout=2s get /; then
+    quorum=true
+    # After that read, the member has applied every committed write.
+    status=$(etcd_at "$endpoint" endpoint status --write-out=json)
+fi
+member=$(etcd_number member_id <<<"$status")
+revision=$(etcd_number revision <<<"$status")
+age=$(ps -o etimes= -p "$process")
+printf 'wdrip-member %x %d %s %d\n' "$member" "$revision" "$quorum" "$((age))"

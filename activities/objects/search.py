@@ -21,6 +21,7 @@ from wdrip.models.cluster.reference import ClusterRef
 from wdrip.models.objects.requests import DiffRequest, FindRequest, RestoreRequest
 from wdrip.models.objects.tasks import MAX_SEARCHED_BACKUPS, BackupSearch, Inspection, InspectTask
 from wdrip.models.sandbox.dump import ApiResource, DumpRequest
+from wdrip.planning.backup.continuous import MAX_BASES
 from wdrip.planning.objects import kinds
 from wdrip.planning.objects.cascade import is_deleted
 from wdrip.planning.objects.plan import terminating_error
@@ -41,8 +42,8 @@ from wdrip.store.dumps import open_dump
 _HEALTH_ATTEMPTS = 4
 """How often an unhealthy API server is tried before the waiting user gets an error."""
 
-_MAX_SKIPPED_DATES = 50
-"""More than a search opens, including the base snapshots."""
+_MAX_SKIPPED_DATES = MAX_SEARCHED_BACKUPS + MAX_BASES
+"""As many as a search opens, including the base snapshots."""
 
 
 class ObjectSearches(ActivityGroup):

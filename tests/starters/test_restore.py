@@ -109,7 +109,19 @@ def test_what_no_backup_has_is_bad_input_that_names_the_backups(cluster, api, ar
     assert (api.writes, cluster.closed) == ([], 1)
 
 
-def test_the_search_is_bounded(cluster):
+def test_the_search_reaches_the_daily_backups_of_the_default_policy(cluster, api):
+    friday = cluster.back_up()
+    api.delete(*ALL)
+    later = [cluster.back_up() for _ in range(30)]
+
+    printed = cluster.restore(*SHOP, "--yes")
+
+    assert cluster.opened[-1] == friday
+    assert f"the 30 backups from {later[0]} to {later[-1]} are not used" in printed.err
+
+
+def test_the_search_is_bounded(cluster, monkeypatch):
+    monkeypatch.setattr("activities.objects.search.MAX_SEARCHED_BACKUPS", 10)
     dates = [cluster.back_up() for _ in range(12)]
     error = cluster.restore("--namespace", "other", "--yes", fails=2).error
     assert cluster.opened == dates[:1:-1]

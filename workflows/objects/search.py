@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from datetime import timedelta
+from itertools import groupby
 
 from temporalio import workflow
 from temporalio.common import SearchAttributeKey
@@ -29,6 +30,9 @@ from workflows.common.run_activity import run_activity, run_check
 CHECK_DEADLINE = timedelta(minutes=5)
 READ_DEADLINE = timedelta(minutes=30)
 """The timeout for reading all objects of a backup and of the cluster."""
+_MAX_SEPARATE_NOTES = 3
+"""More consecutive backups that are skipped for the same reason share one note."""
+
 _CLOSE_DEADLINE = timedelta(minutes=15)
 
 _CLUSTER = SearchAttributeKey.for_keyword(names.SEARCH_CLUSTER)
@@ -155,7 +159,13 @@ async def close_sandbox(cluster: str) -> None:
 def _explain_choice(search: BackupSearch, chosen: DumpRequest, problems: dict[str, str]) -> tuple[str, ...]:
     """Return notes for the user: why each backup newer than `chosen` is not used, and the search's notes."""
     others = sorted((search.passed_over | problems).items(), reverse=True)
-    unused = (f"backup {date} is not used: {why}" for date, why in others if date > chosen.date)
+    unused = []
+    for why, alike in groupby((item for item in others if item[0] > chosen.date), lambda item: item[1]):
+        dates = [date for date, _ in alike]
+        if len(dates) > _MAX_SEPARATE_NOTES:
+            unused.append(f"the {len(dates)} backups from {dates[-1]} to {dates[0]} are not used: {why}")
+        else:
+            unused += [f"backup {date} is not used: {why}" for date in dates]
     # The search's notes are about its point in time, so omit them if a snapshot was chosen instead.
     notes = search.notes if chosen.point or not search.point else ()
     return (*unused, *notes)

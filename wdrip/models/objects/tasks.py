@@ -6,13 +6,14 @@ from pydantic import BaseModel, ConfigDict, Field
 
 from wdrip.errors import InvalidInput
 from wdrip.models.backup.timeline import PointInTime
-from wdrip.models.base.text import Text
+from wdrip.models.base.text import Text, abbreviate_list
 from wdrip.models.objects.reports import FoundBackup, RestorePlan, StoredList
 from wdrip.models.objects.requests import KIND_FIELD, FindRequest, RestoreRequest
 from wdrip.models.sandbox.dump import DumpRequest, ObjectDump
 
-MAX_SEARCHED_BACKUPS = 10
-"""A backup takes some seconds to open, or minutes if etcd is large."""
+MAX_SEARCHED_BACKUPS = 60
+"""Enough for the month that the default policy retains. A backup takes some seconds to open, or minutes if
+etcd is large."""
 
 
 class _Model(BaseModel):
@@ -66,7 +67,8 @@ class BackupSearch(_Model):
         for date, problem in problems.items():
             dates.setdefault(problem, []).append(date)
         listed = "; ".join(
-            f"{problem} in backup{'s' if len(found) > 1 else ''} {', '.join(found)} of {request.source_name}"
+            f"{problem} in backup{'s' if len(found) > 1 else ''} {abbreviate_list(found, 10)} "
+            f"of {request.source_name}"
             for problem, found in dates.items()
         )
         if request.date:

@@ -26,9 +26,15 @@ from activities.support.clients import ActivityGroup, Clients
 from activities.tasks import BackupTask
 from wdrip import names
 from wdrip.clients.errors import ImmutableError
-from wdrip.clients.oss import Bucket
 from wdrip.errors import InvalidInput, PermanentError, TemporaryError
-from wdrip.models.backup.index import BackupEntry, BackupIndex, SecondCopy, Verification, VerificationKind
+from wdrip.models.backup.index import (
+    BackupEntry,
+    BackupIndex,
+    BackupPurpose,
+    SecondCopy,
+    Verification,
+    VerificationKind,
+)
 from wdrip.models.backup.requests import (
     BackupClaim,
     BackupRequest,
@@ -37,6 +43,7 @@ from wdrip.models.backup.requests import (
     UploadedSnapshot,
 )
 from wdrip.models.base.stored import read_stored
+from wdrip.models.change.change import StageKind
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord, Phase
 from wdrip.models.cluster.reference import find_mismatch
 from wdrip.models.observation.cluster import MachineState
@@ -80,7 +87,8 @@ class Backups(ActivityGroup):
         # `from_survivor` marks the backup before a recovery, when etcd may have lost its quorum.
         min_revision = _hold_newest(store, record.uid) if task.from_survivor else None
         date, claim = begun or store.claim(task.attempt_id, clock.now())
-        entry = store.entry(date) or self._create_backup(record, store, date, claim, min_revision)
+        purpose = _find_purpose(task, record)
+        entry = store.entry(date) or self._create_backup(record, store, date, claim, min_revision, purpose)
         if task.from_survivor:
             # Protect this backup from retention, so that a recovery from the wrong backup can be undone.
             store.hold(date, "replaced")
@@ -126,6 +134,7 @@ class Backups(ActivityGroup):
         date: str,
         claim: BackupClaim,
         min_revision: int | None,
+        purpose: BackupPurpose,
     ) -> BackupEntry:
         """Take and upload the snapshot, and write its entry. `min_revision` is set only by a recovery."""
         bucket = self._clients.bucket(record.provider)
@@ -164,7 +173,7 @@ class Backups(ActivityGroup):
             # Without a marker, etcd accepts no writes. Its next snapshot then begins another history.
             if facts.marker:
                 recorders.begin_history(claim.instance_id, facts.history)
-        entry = self._write_entry(record, bucket, store, date, uploaded)
+        entry = self._write_entry(record, store, date, uploaded, purpose)
         if not local_file_deleted:
             snapshots.discard(claim.instance_id, date)
         # Start the recorders of the continuous backup, except in a recovery, which must not wait for the
@@ -174,7 +183,12 @@ class Backups(ActivityGroup):
         return entry
 
     def _write_entry(
-        self, record: ClusterRecord, bucket: Bucket, store: BackupStore, date: str, uploaded: UploadedSnapshot
+        self,
+        record: ClusterRecord,
+        store: BackupStore,
+        date: str,
+        uploaded: UploadedSnapshot,
+        purpose: BackupPurpose,
     ) -> BackupEntry:
         """Save the cluster's configuration beside the uploaded snapshot, then write the backup's entry."""
         # During a change, the master that took the snapshot may have another configuration than `record`.
@@ -185,13 +199,13 @@ class Backups(ActivityGroup):
         etcd_was_writable = bool(uploaded.facts.marker)
         shared = list_shared_resources(self._clients, record) if etcd_was_writable else None
         copy = self._plan_copy(record, store, entry)
-        entry = entry.model_copy(update={"second_copy": copy, "shared_resources": shared})
+        entry = entry.model_copy(update={"purpose": purpose, "second_copy": copy, "shared_resources": shared})
         if record.config.backup.continuous:
-            digest = digest_settings(bucket, master_record, entry)
+            digest = digest_settings(store.bucket, master_record, entry)
             split = has_mixed_deltas(self._clients, record)
             entry = entry.model_copy(update={"settings_digest": digest, "during_split": split})
             if uploaded.lineage:
-                bucket.put(names.backup_lineage_key(record.name, date), uploaded.lineage.encode())
+                store.bucket.put(names.backup_lineage_key(record.name, date), uploaded.lineage.encode())
         else:
             # Omit `history`, which only deltas need. wdrip 0.4.0 does not know this field, and would
             # therefore ignore the backup's second copy.
@@ -388,6 +402,14 @@ def recall_memory(clients: Clients, record: ClusterRecord) -> Memory:
         return Memory()
 
 
+def _find_purpose(task: BackupTask, record: ClusterRecord) -> BackupPurpose:
+    """Return the backup's purpose. The many backups between the steps of a rollout or repair are routine."""
+    if task.purpose is not None:
+        return task.purpose
+    is_for_operation = task.from_survivor or record.stage_kind is StageKind.BACK_UP
+    return BackupPurpose.OPERATION if is_for_operation else BackupPurpose.ROUTINE
+
+
 def _take_snapshot(
     snapshots: Snapshots,
     store: BackupStore,
@@ -455,6 +477,9 @@ def _hold_newest(store: BackupStore, cluster_uid: str) -> int:
     if newest is None:
         return 0
     store.hold(newest.date, "replaced")
+    # The entry is read again, because the index may be older than its latest verification.
+    if newest.purpose is BackupPurpose.ROUTINE and (entry := store.entry(newest.date)):
+        store.write_entry(entry.model_copy(update={"purpose": BackupPurpose.OPERATION, "base_only": False}))
     # The revisions from before a recovery say nothing about those after it.
     restored = store.last_recovery(cluster_uid).restored
     return 0 if restored and newest.date <= restored.replaced_until else newest.revision

@@ -33,6 +33,7 @@ from activities.support.clients import ActivityGroup
 from activities.tasks import RecoverTask
 from wdrip import names
 from wdrip.errors import PermanentError
+from wdrip.models.backup.index import BackupPurpose
 from wdrip.models.backup.requests import MEMO_FIRST_BACKUP, BackupRequest
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord
 from wdrip.models.cluster.reference import NAMESPACE_HINT
@@ -253,7 +254,12 @@ def _build_request(record: ClusterRecord) -> BackupRequest:
     ref = record.ref().model_dump()
     full_drills = record.config.backup.full_drill_every_seconds is not None
     return BackupRequest(
-        cluster=record.name, reason="on schedule", epoch=record.epoch, full_drills=full_drills, **ref
+        cluster=record.name,
+        reason="on schedule",
+        purpose=BackupPurpose.ROUTINE,
+        epoch=record.epoch,
+        full_drills=full_drills,
+        **ref,
     )
 
 

@@ -24,7 +24,7 @@ _Result = TypeVar("_Result", BackupEntry, VerifyResult, FullDrillResult, Rehears
 
 
 async def request_backup(client: Client, request: BackupRequest) -> BackupEntry:
-    """Take a backup, or wait for the one that is running.
+    """Take a backup, or wait for the running one if a user has requested that too.
 
     Raises InvalidInput when the cluster cannot be backed up now, PermanentError with the reason when the
     backup failed.
@@ -33,7 +33,7 @@ async def request_backup(client: Client, request: BackupRequest) -> BackupEntry:
 
 
 async def begin_backup(client: Client, request: BackupRequest) -> None:
-    """Start a backup unless one is running, and do not wait for it."""
+    """Start a backup unless a requested one is running, and do not wait for it."""
     with translate_rpc_errors():
         await _start_or_join(client, _backup_job(request.cluster), request)
 
@@ -163,12 +163,15 @@ async def _start_or_join(
     """
     while True:
         run = await job.start_or_join(client, request)
-        memo = await (await run.retry(run.handle.describe)).memo()
+        description = await run.retry(run.handle.describe)
+        memo = await description.memo()
         if uid := memo.get(names.MEMO_CLUSTER_UID, ""):
             _require_uid(uid, job.id, request)
-        if not memo.get(MEMO_FIRST_BACKUP):
+        is_child_backup = job.id == names.backup_workflow_id(request.cluster) and description.parent_id
+        if not (is_child_backup or memo.get(MEMO_FIRST_BACKUP)):
             return run, bool(uid)
-        # Let a new cluster's first backup end, then take another: the first may lack the user's new objects.
+        # Let a backup that wdrip has started end, then take another. That one may lack the user's newest
+        # changes, and is not retained as a requested backup.
         with suppress(WorkflowFailureError):
             await run.result()
 

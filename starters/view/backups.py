@@ -60,7 +60,7 @@ def backup_table(
     not_understood: Sequence[str] = (),
     output: str = "table",
 ) -> str:
-    """Return the table of backups, newest first. `wide` adds the time, member, versions and encryption.
+    """Return the table of backups, newest first. `wide` adds the time, member, versions and more.
 
     `not_understood` are the dates of backups of `cluster` that this version cannot read.
     """
@@ -78,14 +78,15 @@ def backup_table(
             entry.kubernetes_version,
             "yes" if entry.encrypted else "no",
             entry.etcd_version,
+            str(entry.purpose),
         )
         for entry in entries
     ]
     for date in not_understood:
         known = (cluster, names.BACKUP_PREFIX, date, names.backup_key(cluster, date))
-        rows.append((*known, "-", "-", NOT_UNDERSTOOD, "-", "-", "-", "-", "-"))
+        rows.append((*known, "-", "-", NOT_UNDERSTOOD, "-", "-", "-", "-", "-", "-"))
     head = ("NAME", "PREFIX", "DATE", "PATH", "SIZE", "REVISION", "VERIFIED")
-    wide_head = (*head, "TAKEN", "MEMBER", "KUBERNETES", "ENCRYPTED", "ETCD")
+    wide_head = (*head, "TAKEN", "MEMBER", "KUBERNETES", "ENCRYPTED", "ETCD", "PURPOSE")
     rows.sort(key=lambda row: row[2], reverse=True)
     columns = wide_head if output == "wide" else head
     return table(columns, [row[: len(columns)] for row in rows], output, below="PATH")

@@ -21,8 +21,9 @@ from wdrip.store.backups import BackupStore
 pytestmark = [pytest.mark.machines, pytest.mark.long, pytest.mark.timeout(600)]
 
 NAME = "backed-up"
-# Continuous backup would retain base snapshots that the list does not show.
-POLICY = "backup:\n  intervalSeconds: 86400\n  keep: 4\n  encrypt: true\n  continuous: false\n"
+# Continuous backup would retain base snapshots that the list does not show. What the tiers retain would
+# depend on the time of day.
+POLICY = "backup: {intervalSeconds: 86400, tiers: {hourly: 0, daily: 0}, continuous: false}\n"
 """Rarely, so that no backup but the tests' own is likely to come."""
 
 WHOLE = {"backup.json", "claim.json", "cluster.json", "objects.json", "secrets.sealed", "snapshot.db"}
@@ -39,6 +40,19 @@ class Cluster:
         """Take a backup; its date."""
         (row,) = _rows(self.stack.wdrip("backup", "-n", NAME))
         return row[2]
+
+    def back_up_on_schedule(self) -> str:
+        """Trigger the schedule, and return the date of its backup once retention has ended."""
+        store = BackupStore(self.bucket, NAME)
+        before = store.index().entries[0].date
+
+        def is_taken() -> bool:
+            return store.index().entries[0].date != before
+
+        self.stack.temporal("schedule", "trigger", "--schedule-id", names.backup_schedule_id(NAME))
+        self.stack.until(is_taken, 60, "the schedule's backup")
+        self.stack.temporal("workflow", "result", "--workflow-id", names.backup_workflow_id(NAME))
+        return store.index().entries[0].date
 
     def verify(self, date: str, fails: int = 0) -> Output:
         """Restore that one as a drill."""
@@ -102,10 +116,7 @@ def first(cluster: Cluster) -> str:
 @pytest.fixture(scope="module")
 def taken(cluster: Cluster, first: str) -> str:
     """The date of a backup that the schedule took."""
-    cluster.stack.temporal("schedule", "trigger", "--schedule-id", names.backup_schedule_id(NAME))
-    store = BackupStore(cluster.bucket, NAME)
-    cluster.stack.until(lambda: store.index().entries[0].date != first, 60, "the schedule's backup")
-    return store.index().entries[0].date
+    return cluster.back_up_on_schedule()
 
 
 def test_a_new_cluster_is_backed_up_without_waiting_for_its_schedule(cluster: Cluster, first: str) -> None:
@@ -245,15 +256,17 @@ def test_a_crash_only_delays_a_backup(cluster: Cluster, taken: str, program: str
     assert len(set(cluster.listed()) - before) == 1
 
 
-def test_retention_preserves_four_backups_and_the_newest_verified_one(cluster: Cluster, taken: str) -> None:
-    while taken in list(cluster.listed())[:4]:
-        cluster.back_up()
-    assert list(cluster.listed().values()) == ["structure"] * 4 + ["restored"]
-    newest = cluster.back_up()
-    cluster.verify(newest)
-    cluster.back_up()
+def test_retention_preserves_four_backups_the_requested_ones_and_the_newest_verified_one(
+    cluster: Cluster, first: str, taken: str
+) -> None:
+    requested = cluster.back_up()
+    older = [date for date in cluster.listed() if date not in (first, taken)]
+    routine = [cluster.back_up_on_schedule() for _ in range(5)]
+    assert list(cluster.listed()) == [*routine[:0:-1], *older, taken]
+    cluster.verify(requested)
+    newest = cluster.back_up_on_schedule()
     listed = cluster.listed()
-    assert list(listed.values()) == ["structure", "restored", "structure", "structure"]
+    assert list(listed) == [newest, *routine[:1:-1], *older]
     assert cluster.objects() == dict.fromkeys(listed, WHOLE)
 
 

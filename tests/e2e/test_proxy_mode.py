@@ -82,11 +82,7 @@ def run(stack, tmp_path_factory):
         reach_by_name(cluster)
         text = cluster.get(*CONFIG_MAP)["data"]["config.conf"].replace("masqueradeAll: false", EDIT)
         cluster.kubectl("patch", *CONFIG_MAP, "--patch", json.dumps({"data": {"config.conf": text}}))
-        # By default only four backups are retained, and the first must last until the second recovery.
-        file = folder / f"{NAME}.yaml"
-        file.write_text(f"{file.read_text()}backup: {{keep: 20}}\n")
-        stack.wdrip("apply", "--config", str(file), "--yes")
-        yield Run(cluster, file, back_up(cluster))
+        yield Run(cluster, folder / f"{NAME}.yaml", back_up(cluster))
 
 
 def test_unchanged_file_is_no_difference_although_the_create_fell_back(run):

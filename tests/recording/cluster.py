@@ -23,6 +23,7 @@ from tests.activities.scripted import ScriptedCloud, ScriptedMachines
 from tests.localcloud.running import running_cloud, wait_until
 from tests.recording.master import Master
 from tests.recording.truth import Writer
+from tests.wdrip.backup_entries import NO_TIERS
 from tests.world.examples import example_config
 from wdrip import names
 from wdrip.clients.ecs_assistant import CommandResult
@@ -37,7 +38,7 @@ from wdrip.security.encryption import encrypt_object, load_key
 from wdrip.store.timeline import TimelineStore
 
 UPLOAD_SECONDS, HEARTBEAT_SECONDS = 0.8, 2
-POLICY = BackupPolicy(continuous=True, keep=2)
+POLICY = BackupPolicy(continuous=True, keep=2, tiers=NO_TIERS)
 
 
 class _Machines(ScriptedMachines):

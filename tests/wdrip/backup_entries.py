@@ -4,9 +4,11 @@ from datetime import UTC, datetime
 
 from wdrip import names
 from wdrip.models.backup.index import DATE_FORMAT, BackupEntry, Quality, Verification, VerificationKind
+from wdrip.models.config.backup_policy import BackupTiers
 
 CLUSTER = "kubernetes-id-001"
 UID = "uid"
+NO_TIERS = BackupTiers(hourly=0, daily=0)
 
 _VERDICTS = {
     Quality.BAD: [(VerificationKind.DRILL, False)],

@@ -2,12 +2,14 @@
 
 import asyncio
 from datetime import UTC, datetime
+from typing import Any
 from urllib.parse import unquote
 
 import pytest
 from temporalio.client import WorkflowFailureError, WorkflowHandle
 from temporalio.exceptions import ApplicationError, ChildWorkflowError
 
+from starters.client.backup import request_backup
 from starters.local.stack import cluster_list_url
 from tests.workflows.backups import back_up, request, scheduled
 from tests.workflows.visibility import attributes
@@ -18,7 +20,7 @@ from tests.world.world import Fault
 from wdrip import names
 from wdrip.failures import INVALID_INPUT, PERMANENT
 from wdrip.models.backup.health import BackupDue, BackupHealth
-from wdrip.models.backup.index import Quality
+from wdrip.models.backup.index import BackupEntry, BackupPurpose, Quality
 from wdrip.models.backup.requests import VerifyRequest, VerifyResult
 from workflows.backup.verify import VerifyBackup
 
@@ -39,6 +41,32 @@ async def test_backup_is_taken_and_retention_is_applied(stage: Stage) -> None:
         "take_backup",
         "retain_backups",
     ]
+
+
+async def test_a_requested_backup_does_not_join_a_scheduled_one(
+    stage: Stage, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    unmanaged(stage)
+    monkeypatch.setattr(names, "TASK_QUEUE", stage.name)
+    stage.world.fail("take_backup", Fault.HANGS)
+    on_schedule = asyncio.create_task(scheduled(stage))
+    await stage.until_called("take_backup")
+    running = await stage.client.get_workflow_handle(names.backup_workflow_id(stage.name)).describe()
+    joined, describe = asyncio.Event(), WorkflowHandle.describe
+
+    async def describe_joined(handle: WorkflowHandle, **options: Any) -> object:
+        joined.set()
+        return await describe(handle, **options)
+
+    monkeypatch.setattr(WorkflowHandle, "describe", describe_joined)
+    requested = asyncio.create_task(request_backup(stage.client, request(stage)))
+    await asyncio.wait_for(joined.wait(), ENOUGH_SECONDS)
+    stage.world.lift_faults()
+
+    assert (await requested).purpose is BackupPurpose.REQUESTED
+    await on_schedule
+    first = stage.client.get_workflow_handle(running.id, run_id=running.run_id, result_type=BackupEntry)
+    assert (await first.result()).purpose is BackupPurpose.ROUTINE
 
 
 async def test_a_backup_does_not_wait_for_its_second_copy(stage: Stage) -> None:

@@ -24,7 +24,7 @@ from tests.world.fast import SPEED
 from tests.world.world import World
 from wdrip import names
 from wdrip.errors import PermanentError, TemporaryError
-from wdrip.models.backup.index import BackupEntry, SecondCopy
+from wdrip.models.backup.index import BackupEntry, BackupPurpose, SecondCopy
 from wdrip.models.events.stream import Published, PublishTask
 
 _POLL_SECONDS = 0.05
@@ -130,6 +130,7 @@ class ReconcileActivities:
             second_copy=SecondCopy(bucket=second, region="", due_since=now) if second else None,
             name=task.cluster.name,
             cluster_uid=task.cluster.uid,
+            purpose=task.purpose or BackupPurpose.ROUTINE,
             date=date,
             path=names.backup_key(task.cluster.name, date),
             kubernetes_version="v1.20.2",

@@ -7,6 +7,7 @@ parse is listed by its date, and never counts as missing.
 
 import json
 from collections.abc import Callable, Collection, Iterable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from datetime import datetime, timedelta
 from logging import getLogger
@@ -27,6 +28,9 @@ _log = getLogger(__name__)
 
 IN_FLIGHT = timedelta(hours=2)
 """How long a hold, or a claim without an entry, counts as in progress: far longer than a backup or drill."""
+
+_PARALLEL_READS = 8
+"""Each backup reads all entries several times, and a cluster has about sixty."""
 
 _MAX_REWRITES = 5
 """Limit of index rewrites after concurrent changes of the entries, which are rare."""
@@ -64,7 +68,10 @@ class BackupStore:
 
     def unreadable_dates(self) -> tuple[str, ...]:
         """Return the dates of the entries that this version cannot parse, newest first. Ignores the index."""
-        return tuple(date for date in reversed(self._entry_dates()) if not self._is_readable(date))
+        dates = self._entry_dates()[::-1]
+        with ThreadPoolExecutor(_PARALLEL_READS) as pool:
+            readable = pool.map(self._is_readable, dates)
+            return tuple(date for date, is_readable in zip(dates, readable, strict=True) if not is_readable)
 
     def sizes(self) -> dict[str, int]:
         """Return the size in bytes of every backup object, by key."""
@@ -312,9 +319,11 @@ class BackupStore:
     ) -> BackupIndex:
         """Return the index with the `known` entries, and with the entries at `dates` read again."""
         entries, not_understood = [cached for cached in known if cached.date not in dates], []
-        for date in dates:
+        with ThreadPoolExecutor(_PARALLEL_READS) as pool:
+            reads = {date: pool.submit(self.entry, date) for date in dates}
+        for date, read in reads.items():
             try:
-                entry = self.entry(date)
+                entry = read.result()
             except NotUnderstoodError:
                 not_understood.append(date)
                 continue

@@ -13,7 +13,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.sandbox.drills import FullDrillStages
     from activities.tasks import BackupTask
     from wdrip import names
-    from wdrip.models.backup.index import BackupEntry
+    from wdrip.models.backup.index import BackupEntry, BackupPurpose
     from wdrip.models.backup.requests import BackupRequest, CopyRequest, VerifyRequest
     from wdrip.models.cluster.reference import find_missing_field
     from wdrip.models.sandbox.drill import FullDrillRequest
@@ -55,7 +55,12 @@ class Backup:
         with show_work(request, f"Backup of {request.cluster} {request.reason}"):
             reject_if(find_missing_field(request.cluster, request))
             request = request.model_copy(update={"epoch": await find_epoch(request)})
-            task = BackupTask(cluster=request.key, reason=request.reason, attempt_id=workflow.info().run_id)
+            task = BackupTask(
+                cluster=request.key,
+                reason=request.reason,
+                attempt_id=workflow.info().run_id,
+                purpose=request.purpose,
+            )
             summary = f"Take a backup of {request.cluster} {request.reason}"[:MAX_SUMMARY_LENGTH]
             try:
                 entry = await run_activity(Backups.take_backup, task, summary, _TAKE_DEADLINE, Queue.BACKUPS)
@@ -136,7 +141,7 @@ class ScheduledBackup:
         try:
             handle = await workflow.start_child_workflow(
                 Backup.run,
-                request,
+                request.model_copy(update={"purpose": BackupPurpose.ROUTINE}),
                 id=names.backup_workflow_id(request.cluster),
                 memo={names.MEMO_CLUSTER_UID: request.uid},
                 static_summary=f"Backup of {request.cluster}",

@@ -14,7 +14,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.sandbox.tasks import RehearsalTask
     from wdrip import names
     from wdrip.models.apply.rehearsal import RehearsalReport, RehearsalRequest
-    from wdrip.models.backup.index import BackupEntry
+    from wdrip.models.backup.index import BackupEntry, BackupPurpose
     from wdrip.models.backup.requests import BackupRequest
     from wdrip.models.cluster.reference import find_missing_field
     from wdrip.models.sandbox.drill import FullDrillRequest
@@ -107,7 +107,7 @@ class Rehearse:
             try:
                 child = await workflow.start_child_workflow(
                     Backup.run,
-                    BackupRequest(**self._ref, reason=self._reason),
+                    BackupRequest(**self._ref, reason=self._reason, purpose=BackupPurpose.OPERATION),
                     id=names.backup_workflow_id(self._request.cluster),
                     memo=self._memo,
                     static_summary=f"Backup of {self._request.cluster}",

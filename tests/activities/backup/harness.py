@@ -14,6 +14,7 @@ from tests.activities.conftest import Run
 from tests.activities.indexed import add_to_index
 from tests.activities.scripted import ScriptedCloud, ScriptedMachines
 from tests.activities.step_helpers import REPORT
+from tests.wdrip.backup_entries import NO_TIERS
 from tests.world.cloud import MemoryBucket
 from tests.world.stocked import stock
 from wdrip import names
@@ -128,7 +129,8 @@ def backed_up_cloud(folder: Path) -> ScriptedCloud:
 
 def running(cloud: ScriptedCloud, record: ClusterRecord) -> ClusterRecord:
     """Store a running cluster of two masters that retains two unencrypted backups."""
-    config = record.config.model_copy(update={"backup": BackupPolicy(keep=2, encrypt=False)})
+    policy = BackupPolicy(keep=2, tiers=NO_TIERS, encrypt=False)
+    config = record.config.model_copy(update={"backup": policy})
     running = record.model_copy(update={"phase": Phase.RUNNING, "config": config})
     cloud.oss.objects[names.secrets_key(record.name)] = b"sealed"
     text = running.model_dump_json(by_alias=True).encode()

@@ -27,6 +27,7 @@ from tests.activities.backup.health_checks import check
 from tests.activities.backup.schedules import schedule
 from tests.deltas import HISTORY, delete, put, write_delta
 from tests.recorded import RecordedCluster, TimedBucket, at
+from tests.wdrip.backup_entries import NO_TIERS
 from tests.wdrip.backup_entries import entry as backup_entry
 from wdrip import names
 from wdrip.errors import PermanentError
@@ -46,7 +47,7 @@ HOUR = 3600
 
 
 def with_policy(record, **settings):
-    policy = BackupPolicy(**{"continuous": True, **settings})
+    policy = BackupPolicy(**{"continuous": True, "tiers": NO_TIERS, **settings})
     return record.model_copy(update={"config": record.config.model_copy(update={"backup": policy})})
 
 

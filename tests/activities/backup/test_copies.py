@@ -20,6 +20,7 @@ from tests.activities.backup.harness import (
     store_members,
 )
 from tests.activities.conftest import Run
+from tests.wdrip.backup_entries import NO_TIERS
 from wdrip import names
 from wdrip.clients.errors import ImmutableError
 from wdrip.errors import PermanentError, TemporaryError
@@ -37,7 +38,7 @@ def copying(tmp_path: Path, run: Run, record: ClusterRecord) -> Harness:
     cloud = backed_up_cloud(tmp_path)
     harness = Harness(cloud, run, running(cloud, record))
     policy = BackupPolicy(
-        keep=1, encrypt=False, copy_to=CopyTarget(bucket="wdrip-copies", region="cn-beijing")
+        keep=1, tiers=NO_TIERS, encrypt=False, copy_to=CopyTarget(bucket="wdrip-copies", region="cn-beijing")
     )
     config = harness.record.config.model_copy(update={"backup": policy})
     harness.record = harness.record.model_copy(update={"config": config})

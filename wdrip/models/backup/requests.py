@@ -2,7 +2,7 @@
 
 from pydantic import AwareDatetime, BaseModel, ConfigDict, Field
 
-from wdrip.models.backup.index import BackupEntry, ObjectFacts, SnapshotFacts
+from wdrip.models.backup.index import BackupEntry, BackupPurpose, ObjectFacts, SnapshotFacts
 from wdrip.models.base.stored import Stored
 from wdrip.models.base.text import Text
 from wdrip.models.cluster.record import ClusterKey
@@ -30,6 +30,8 @@ class BackupRequest(OwnedRef):
     """Provider key in the worker's own configuration."""
     reason: Text
     """Why the backup is taken, e.g. `on schedule`."""
+    purpose: BackupPurpose = BackupPurpose.REQUESTED
+    """The default is for callers outside of wdrip. `ScheduledBackup` ignores it, and takes a routine one."""
     requested_by: Text = Field("", exclude_if=lambda user: not user)
     """Who requested the backup, for the cluster's history."""
     full_drills: bool = Field(False, exclude_if=lambda wanted: not wanted)

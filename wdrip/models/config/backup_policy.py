@@ -13,9 +13,10 @@ from pydantic import (
     model_validator,
 )
 
+from wdrip.errors import InvalidInput
 from wdrip.models.base.cron import Cron, normalize_cron
 from wdrip.models.base.files.shapes import Ascii
-from wdrip.models.base.parsing import StoredDocument, field_error
+from wdrip.models.base.parsing import StoredDocument, field_error, read_document
 from wdrip.models.base.patterns import BUCKET, anchor
 from wdrip.models.base.times import duration_to_seconds
 from wdrip.models.config import spellings
@@ -25,10 +26,10 @@ class BackupTiers(StoredDocument):
     """Backups retained in addition to the newest ones: the last of each hour, day and ISO week, in UTC."""
 
     hourly: Annotated[StrictInt, Field(ge=0)] = Field(
-        0, description="Retain the last backup of each hour, for this many hours."
+        24, description="Retain the last backup of each hour, for this many hours; 0 turns this off."
     )
     daily: Annotated[StrictInt, Field(ge=0)] = Field(
-        0, description="Retain the last backup of each day, for this many days."
+        30, description="Retain the last backup of each day, for this many days; 0 turns this off."
     )
     weekly: Annotated[StrictInt, Field(ge=0)] = Field(
         0, description="Retain the last backup of each ISO week, for this many weeks."
@@ -66,9 +67,15 @@ class CopyTarget(StoredDocument):
 _Seconds = Annotated[StrictInt, Field(le=366 * 86_400), BeforeValidator(duration_to_seconds)]
 """A duration of at most a year. Backups that are further apart would be useless."""
 
+_SCHEDULE_FIELDS = {"interval_seconds", "cron", "max_age_seconds"}
+"""The fields of a policy that can contradict each other."""
+
 
 class BackupPolicy(StoredDocument):
-    """How often a cluster is backed up and how long backups are retained."""
+    """How often a cluster is backed up and how long backups are retained.
+
+    `wdrip apply` changes only the keys that the file names.
+    """
 
     interval_seconds: _Seconds = Field(
         600, alias="intervalSeconds", description="Seconds between two backups, at least 60."
@@ -112,8 +119,8 @@ class BackupPolicy(StoredDocument):
     )
     continuous: Annotated[bool, Strict()] | None = Field(
         None,
-        description="Record etcd's changes between snapshots, for point-in-time recovery. If omitted, "
-        "a new cluster has it, and `wdrip apply` leaves it unchanged.",
+        description="Record etcd's changes between snapshots, for point-in-time recovery. A new cluster "
+        "has it by default.",
         exclude_if=lambda continuous: continuous is None,
     )
     recovery_window_seconds: _Seconds | None = Field(
@@ -158,6 +165,36 @@ class BackupPolicy(StoredDocument):
             raise field_error("is not between an hour and 7 days", remedy, "recoveryWindowSeconds")
         return self
 
+    def dump_named(self) -> dict[str, Any]:
+        """Return as JSON the keys that the user has named, including those that are set to null."""
+        fields = type(self).model_fields
+        named = self.model_fields_set & fields.keys()
+        nulls = {fields[name].alias or name: None for name in sorted(named) if getattr(self, name) is None}
+        return self.model_dump(mode="json", exclude_unset=True) | nulls
+
+    def updated_with(self, written: "BackupPolicy") -> "BackupPolicy":
+        """Return this policy with the values that `written` names.
+
+        Raises InvalidInput if they contradict a value that stays.
+        """
+        changes = _list_named(written)
+        changes["tiers"] = self.tiers.model_copy(update=_list_named(written.tiers))  # type: ignore[computed-keys]
+        if "interval_seconds" in changes:
+            # Both keys set the schedule. The interval would have no effect if `cron` stayed.
+            changes.setdefault("cron", None)
+        if self.copy_to and written.copy_to and self.copy_to.bucket == written.copy_to.bucket:
+            changes["copy_to"] = self.copy_to.model_copy(update=_list_named(written.copy_to))  # type: ignore[computed-keys]
+        # A stored policy has None for off, whereas None in a file means no change.
+        is_continuous = self.continuous if written.continuous is None else written.continuous
+        changes["continuous"] = is_continuous or None
+        updated = self.model_copy(update=changes)  # type: ignore[computed-keys]
+        try:
+            read_document(BackupPolicy, updated.model_dump(include=_SCHEDULE_FIELDS))
+        except InvalidInput as error:
+            problem = f"{error.problem} (the cluster's values apply to the keys that are left out)"
+            raise InvalidInput(f"backup.{error.field}", problem, error.remedy) from None
+        return updated
+
     @property
     def recovery_window(self) -> timedelta:
         return timedelta(seconds=self.recovery_window_seconds or 86_400)
@@ -171,3 +208,8 @@ class BackupPolicy(StoredDocument):
     @property
     def interval(self) -> timedelta:
         return timedelta(seconds=self.interval_seconds)
+
+
+def _list_named(section: StoredDocument) -> dict[str, object]:
+    """Return the values that the user has named, by field name."""
+    return {name: value for name, value in section if name in section.model_fields_set}

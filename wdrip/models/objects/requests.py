@@ -4,6 +4,7 @@ from datetime import UTC, datetime
 
 from pydantic import ConfigDict, Field, field_validator
 
+from wdrip.models.backup.index import BackupPurpose
 from wdrip.models.backup.requests import BackupRequest, OwnedRef
 from wdrip.models.base.text import Text
 from wdrip.models.cluster.record import ClusterKey
@@ -45,7 +46,8 @@ class DiffRequest(OwnedRef):
         return ClusterKey(name=self.cluster, uid=self.uid, provider=self.provider, epoch=self.epoch)
 
     def as_backup_request(self, reason: str = "") -> BackupRequest:
-        return BackupRequest(reason=reason, **self.model_dump(include={"cluster", *OwnedRef.model_fields}))
+        ref = self.model_dump(include={"cluster", *OwnedRef.model_fields})
+        return BackupRequest(reason=reason, purpose=BackupPurpose.OPERATION, **ref)
 
 
 class FindRequest(DiffRequest):

@@ -2,11 +2,16 @@
 
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 
 from wdrip import names
-from wdrip.models.backup.index import BackupEntry, BackupIndex, Quality
+from wdrip.models.backup.index import BackupEntry, BackupIndex, BackupPurpose, ProofOutcome, Quality
 from wdrip.models.config.backup_policy import BackupPolicy
+
+SPECIAL_LIFETIME = timedelta(days=30)
+"""How long a backup is retained, whatever the policy, if it is not a routine one."""
+MAX_SPECIAL_BACKUPS = 30
+"""The limit of such backups for each purpose, so that a script's backups do not displace an upgrade's."""
 
 
 @dataclass(frozen=True)
@@ -48,7 +53,7 @@ def plan_retention(
     readable = [entry for entry in index.entries if entry.date not in unread]
     lost = tuple(entry for entry in readable if entry.path not in keys and not entry.is_copied)
     own_backups = [entry for entry in readable if entry not in lost and entry.cluster_uid == cluster_uid]
-    retained = _select_retained(own_backups, policy) | set(in_flight)
+    retained = select_retained(own_backups, policy) | set(in_flight)
     removed = tuple(entry for entry in own_backups if entry.date not in retained)
     dropped = {entry.date for entry in (*lost, *removed)}
     remaining = index.without(dropped)
@@ -74,12 +79,12 @@ def _list_keys_to_delete(
     return tuple(to_delete)
 
 
-def _select_retained(entries: list[BackupEntry], policy: BackupPolicy) -> set[str]:
+def select_retained(entries: list[BackupEntry], policy: BackupPolicy) -> set[str]:
     """Return the dates of the backups to keep. entries: newest first.
 
     Retained are the newest `policy.keep` backups that are not bad, the last of each hour, day and week of the
-    tiers, the newest good one, and the newest that passed a drill. Up to `policy.keep` bad ones stay for
-    inspection until a good one is newer.
+    tiers, the recent ones that are not routine, the newest good one, and the newest that passed a drill. Up
+    to `policy.keep` bad ones stay for inspection until a good one is newer.
     """
     usable = [entry for entry in entries if entry.quality is not Quality.BAD]
     retained = [*usable[: policy.keep]]
@@ -89,10 +94,42 @@ def _select_retained(entries: list[BackupEntry], policy: BackupPolicy) -> set[st
     if not policy.is_understood:
         # The policy has settings of a newer wdrip, which may retain more. Keep the last backup of every day.
         retained += _last_per_period(usable, len(usable), lambda taken: f"{taken:%Y%m%d}")
+    retained += _list_recent_special(usable)
     retained += [entry for entry in usable if entry.good][:1]
     retained += [entry for entry in usable if entry.quality is Quality.VERIFIED][:1]
     retained += _list_recent_bad(entries)[: policy.keep]
+    retained += _list_later_proofs(usable, retained)
     return {entry.date for entry in retained}
+
+
+def _list_recent_special(entries: list[BackupEntry]) -> list[BackupEntry]:
+    """Return the backups that users requested or that operations took, within their lifetime and limit.
+
+    The age counts up to the newest backup, which retention always follows. entries: newest first.
+    """
+    by_purpose: dict[BackupPurpose, list[BackupEntry]] = {}
+    for entry in entries:
+        is_recent = entries[0].taken_at - entry.taken_at <= SPECIAL_LIFETIME
+        if is_recent and entry.purpose is not BackupPurpose.ROUTINE:
+            by_purpose.setdefault(entry.purpose, []).append(entry)
+    return [entry for alike in by_purpose.values() for entry in alike[:MAX_SPECIAL_BACKUPS]]
+
+
+def _list_later_proofs(entries: list[BackupEntry], retained: list[BackupEntry]) -> list[BackupEntry]:
+    """For each retained backup that marks the deltas as suspect, return the first whose drill cleared them.
+
+    Without that backup, the deltas would count as suspect again. entries: newest first.
+    """
+    proven = [
+        entry
+        for entry in reversed(entries)
+        if entry.delta_proof and entry.delta_proof.outcome is ProofOutcome.MATCH and not entry.delta_doubt
+    ]
+    proofs = []
+    for doubted in (entry for entry in retained if entry.delta_doubt):
+        later = [entry for entry in proven if entry.history == doubted.history and entry.date > doubted.date]
+        proofs += later[:1]
+    return proofs
 
 
 def _list_recent_bad(entries: list[BackupEntry]) -> list[BackupEntry]:

@@ -138,9 +138,8 @@ class _Stage:
             return self._stop(f"{self.stage.title}: {attempts[-1].detail}")
         if not self.plane.nodes_readable:
             return self._wait("the API server is not responding")
-        # Each backup of a rotation saves other keys.
-        after = self.change.stage_started if self.change.is_rotation else None
-        backup = backup_first(self.plane, subject="", change="the change", after=after)
+        # Only a backup of this stage is retained as an operation's. And each of a rotation saves other keys.
+        backup = backup_first(self.plane, subject="", change="the change", after=self.change.stage_started)
         return update_before_drop(self.plane) or backup or self._act(StepKind.FINISH_STAGE)
 
     def _update_credentials(self) -> Act | Wait:

@@ -8,9 +8,16 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.wdrip.backup_entries import CLUSTER, UID, entry
+from tests.wdrip.backup_entries import CLUSTER, NO_TIERS, UID, entry
 from wdrip import names
-from wdrip.models.backup.index import DATE_FORMAT, BackupEntry, BackupIndex, Quality
+from wdrip.models.backup.index import (
+    DATE_FORMAT,
+    BackupEntry,
+    BackupIndex,
+    BackupPurpose,
+    DeltaProof,
+    Quality,
+)
 from wdrip.models.config.backup_policy import BackupPolicy, BackupTiers
 from wdrip.planning.backup.retention import RetentionPlan, plan_retention
 
@@ -95,7 +102,7 @@ def test_invariants_hold_for_any_index(
     check(index, keys, BackupPolicy(keep=keep, tiers=tiers), in_flight)
 
 
-def test_default_policy_retains_four() -> None:
+def test_default_policy_retains_four_within_an_hour() -> None:
     index = BackupIndex.of(entry(date(10 * n)) for n in range(5))
     done = check(index, objects(index.entries), BackupPolicy(), set())
     assert [item.date for item in done.removed] == [date(0)]
@@ -105,21 +112,64 @@ def test_default_policy_retains_four() -> None:
     }
 
 
+def retain(entries: Iterable[BackupEntry], policy: BackupPolicy) -> list[str]:
+    """Apply retention after each backup, and return the dates that are left."""
+    index = BackupIndex()
+    for taken in entries:
+        index = index.with_entry(taken)
+        index = plan_retention(CLUSTER, UID, index, objects(index.entries), policy).index
+    return [left.date for left in index.entries]
+
+
+def test_default_policy_retains_the_newest_four_a_day_of_hours_and_a_month_of_days() -> None:
+    days_before = (entry(date(minutes)) for minutes in range(1430 % 720, 33 * 1440, 720))
+    last_days = (entry(date(minutes)) for minutes in range(33 * 1440, 35 * 1440, 10))
+    left = retain([*days_before, *last_days], BackupPolicy())
+    assert left[:4] == ["20211104-2350", "20211104-2340", "20211104-2330", "20211104-2320"]
+    assert left[4:27] == [f"20211104-{hour:02}50" for hour in range(22, -1, -1)]
+    assert left[27:] == [date(day * 1440 - 10) for day in range(34, 5, -1)]
+
+
+@pytest.mark.parametrize("purpose", [BackupPurpose.REQUESTED, BackupPurpose.OPERATION])
+def test_a_backup_that_is_not_routine_stays_for_thirty_days_under_any_policy(purpose: BackupPurpose) -> None:
+    special, policy = entry(date(0), purpose=purpose), BackupPolicy(keep=1, tiers=NO_TIERS)
+    month = [special, *(entry(date(day * 1440)) for day in range(1, 31))]
+    assert retain(month, policy) == [date(30 * 1440), special.date]
+    assert retain([*month, entry(date(30 * 1440 + 1))], policy) == [date(30 * 1440 + 1)]
+
+
+def test_requested_backups_are_limited_and_do_not_displace_an_operations() -> None:
+    before_upgrade = entry(date(0), purpose=BackupPurpose.OPERATION)
+    requested = [entry(date(minute), purpose=BackupPurpose.REQUESTED) for minute in range(1, 41)]
+    left = retain([before_upgrade, *requested], BackupPolicy())
+    assert left == [*(date(minute) for minute in range(40, 10, -1)), before_upgrade.date]
+
+
+def test_an_old_doubt_about_the_deltas_does_not_outlive_the_drill_that_cleared_it() -> None:
+    def drilled(minutes: int, outcome: str, **changes: object) -> BackupEntry:
+        proof = DeltaProof.model_validate({"base": date(minutes - 5), "outcome": outcome})
+        return entry(date(minutes), Quality.VERIFIED, history="a", delta_proof=proof, **changes)
+
+    doubted = drilled(10, "mismatch", purpose=BackupPurpose.REQUESTED)
+    entries = [doubted, drilled(20, "match"), drilled(30, "match"), drilled(40, "gap")]
+    assert retain(entries, BackupPolicy(keep=1)) == [date(40), date(20), date(10)]
+
+
 def test_an_old_drilled_backup_outlives_newer_ones_that_nobody_restored() -> None:
     index = BackupIndex.of([entry(date(0), Quality.VERIFIED), *(entry(date(10 * n)) for n in range(1, 9))])
-    done = check(index, objects(index.entries), BackupPolicy(), set())
+    done = check(index, objects(index.entries), BackupPolicy(tiers=NO_TIERS), set())
     assert [entry.date for entry in done.index.entries] == [date(80), date(70), date(60), date(50), date(0)]
 
 
 def test_bad_backups_do_not_displace_good_ones() -> None:
     index = BackupIndex.of([entry(date(0)), *(entry(date(10 * n), Quality.BAD) for n in range(1, 9))])
-    done = check(index, objects(index.entries), BackupPolicy(), set())
+    done = check(index, objects(index.entries), BackupPolicy(tiers=NO_TIERS), set())
     assert [entry.date for entry in done.index.entries] == [date(80), date(70), date(60), date(50), date(0)]
 
 
 def test_bad_backup_is_deleted_once_a_good_one_is_newer() -> None:
     index = BackupIndex.of([entry(date(0), Quality.BAD), entry(date(10))])
-    done = check(index, objects(index.entries), BackupPolicy(), set())
+    done = check(index, objects(index.entries), BackupPolicy(tiers=NO_TIERS), set())
     assert [item.date for item in done.removed] == [date(0)]
 
 
@@ -162,13 +212,15 @@ def test_objects_without_a_date_are_preserved(rest: str) -> None:
     assert plan_retention(CLUSTER, UID, BackupIndex(), {key}, BackupPolicy()).keys_to_delete == ()
 
 
-@pytest.mark.parametrize("policy", [{"tiers": {"monthly": 12}}, {"keepForDays": 90}])
+@pytest.mark.parametrize("policy", [{"tiers": {"hourly": 0, "daily": 0, "monthly": 12}}, {"keepForDays": 90}])
 def test_policy_of_a_newer_version_retains_the_last_of_each_day(policy: dict[str, object]) -> None:
     index = BackupIndex.of(entry(date(6 * 60 * number)) for number in range(40 * 4))
     last_of_each_day = {entry.date for entry in index.entries if entry.date.endswith("-1800")}
-    known = BackupPolicy(keep=2)
+    known = BackupPolicy(keep=2, tiers=NO_TIERS)
     assert len(check(index, objects(index.entries), known, set()).index.entries) == 2
-    done = check(index, objects(index.entries), BackupPolicy.model_validate({"keep": 2, **policy}), set())
+    done = check(
+        index, objects(index.entries), BackupPolicy.model_validate(known.model_dump() | policy), set()
+    )
     assert {entry.date for entry in done.index.entries} == last_of_each_day | {done.index.entries[1].date}
 
 
@@ -176,7 +228,7 @@ def test_earlier_clusters_backups_are_neither_counted_nor_deleted() -> None:
     former = [entry(date(10 * n), Quality.VERIFIED, cluster_uid="former") for n in range(6)]
     own = [entry(date(100 + 10 * n)) for n in range(5)]
     index = BackupIndex.of([*former, *own])
-    done = check(index, objects(index.entries), BackupPolicy(keep=4), set())
+    done = check(index, objects(index.entries), BackupPolicy(tiers=NO_TIERS), set())
     assert done.removed == (own[0],)
     assert {item.date for item in former} < {entry.date for entry in done.index.entries}
 
@@ -185,7 +237,7 @@ def test_the_last_of_each_day_stays_after_a_clock_was_a_year_ahead() -> None:
     """Later backups have later dates all the same, a minute apart."""
     taken = [BEGIN + timedelta(hours=12 * half_day) for half_day in range(8)]
     index = BackupIndex.of(entry(date(365 * 1440 + number), taken_at=at) for number, at in enumerate(taken))
-    policy = BackupPolicy(keep=1, tiers=BackupTiers(daily=4))
+    policy = BackupPolicy(keep=1, tiers=BackupTiers(hourly=0, daily=4))
     left = check(index, objects(index.entries), policy, set()).index.entries
     assert [item.taken_at for item in left] == taken[::-2]
 

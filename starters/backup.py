@@ -11,6 +11,7 @@ from click.shell_completion import CompletionItem
 from starters.runtime.commands import find_similar, unknown_word_error
 from starters.runtime.logging import log
 from starters.runtime.run import DONE, make_main
+from starters.runtime.terminal import confirm, require_terminal
 from starters.runtime.times import format_utc_and_local, parse_since
 from starters.shared.options import (
     at_option,
@@ -89,7 +90,8 @@ class _BackupGroup(click.Group):
 def command(context: click.Context, name: str | None, wait: bool, output: str) -> int:
     """Take a backup of a cluster's etcd now, and wait until it is checked.
 
-    If a backup is already running, wait for that one instead.
+    The backup is retained for 30 days, unless 30 newer ones are requested. If a requested backup is already
+    running, wait for that one instead.
     """
     if context.invoked_subcommand is not None:
         if name := context.meta.get(_NAME_ARGUMENT) or name:
@@ -126,28 +128,40 @@ def verify(name: str, date: str, full: bool, output: str) -> int:
     "changes",
     metavar="KEY=VALUE",
     multiple=True,
-    help="A key of the configuration's section `backup`, e.g. keep=8 or tiers.daily=7; can be repeated.",
+    help="A key of the configuration's section `backup`, e.g. keep=8 or tiers.weekly=12; can be repeated.",
 )
+@click.option("--yes", is_flag=True, help="Do not ask for confirmation if the change shortens retention.")
 @output_option()
 @context_option
-def policy(name: str, changes: tuple[str, ...], output: str) -> int:
+def policy(name: str, changes: tuple[str, ...], yes: bool, output: str) -> int:
     """Show or change a cluster's backup schedule and retention.
 
-    Backups that a new policy no longer retains are deleted after the next backup.
+    A change that shortens retention names the backups that it deletes, and asks for confirmation.
     """
     from starters.client.backup_index import warn_of_bucket_settings
     from starters.client.session import load_config, open_bucket, require_record
-    from starters.client.settings import apply_policy_changes, configure, read_requested_policy
+    from starters.client.settings import apply_policy_changes, configure, read_requested_record
     from starters.view.backups import policy_table
     from wdrip.models.cluster.settings import Settings
+    from wdrip.planning.backup.policy_change import shortens_retention
+    from wdrip.store.policy_change import warn_of_policy
     from wdrip.store.second_copies import require_second_bucket, second_bucket
 
     provider = load_config().provider()
-    record = require_record(open_bucket(provider), name)
+    bucket = open_bucket(provider)
+    record = require_record(bucket, name)
     backup_policy = record.config.backup
     if changes:
-        previous_policy = asyncio.run(read_requested_policy(record))
+        record, now = asyncio.run(read_requested_record(record)), datetime.now(UTC)
+        previous_policy = record.config.backup
         backup_policy = apply_policy_changes(previous_policy, changes)
+        for warning in warn_of_policy(bucket, record, backup_policy, now):
+            log(f"warning: {warning}")
+        if shortens_retention(previous_policy, backup_policy, now):
+            require_terminal(yes)
+            if not (yes or confirm(f"Shorten the retention of the backups of {name}?")):
+                log("nothing was changed")
+                return DONE
         if backup_policy.copy_to is not None and backup_policy.copy_to != previous_policy.copy_to:
             require_second_bucket(provider, backup_policy)
             warn_of_bucket_settings(

@@ -41,6 +41,7 @@ from wdrip.planning.change.plan import plan_request, require_well_formed, with_f
 from wdrip.planning.change.rollback import plan_finalize, plan_rollback, require_rollback
 from wdrip.planning.etcd.quorum import has_quorum
 from wdrip.store.backups import BackupStore
+from wdrip.store.policy_change import warn_of_policy
 from wdrip.store.second_copies import second_bucket
 
 
@@ -110,7 +111,8 @@ def _plan_forward(
         has_outdated_masters=bool(list_outdated_masters(record, machines)),
         has_outdated_workers=has_worker_of_other_version(record, machines),
     )
-    plan = plan.model_copy(update={"notes": [*plan.notes, *notes]})
+    warnings = warn_of_policy(bucket, record, (plan.config or record.config).backup, clock.now())
+    plan = plan.model_copy(update={"warnings": [*warnings, *plan.warnings], "notes": [*plan.notes, *notes]})
     if not plan.stages:
         return plan
     if config is not None:

@@ -27,7 +27,7 @@ from wdrip.models.cluster.pause import PauseRequest, ResumeRequest
 from wdrip.models.cluster.progress import Progress, StepStatus
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.cluster.settings import ConfigureRequest, Settings
-from wdrip.models.config.backup_policy import BackupPolicy
+from wdrip.models.config.backup_policy import BackupPolicy, BackupTiers, CopyTarget
 from wdrip.planning.etcd.quorum import describe_unfinished_change
 
 if TYPE_CHECKING:
@@ -40,26 +40,28 @@ _POLL_SECONDS = 1.0
 def apply_policy_changes(policy: BackupPolicy, changes: Iterable[str]) -> BackupPolicy:
     """Return the policy with `key=value` changes applied, e.g. `tiers.daily=7`; `null` restores the default.
 
-    Raises InvalidInput if a key or value is invalid.
+    The result names every key, so that `configure` also resets the removed ones. Raises InvalidInput if a key
+    or value is invalid.
     """
     document = policy.model_dump(mode="json", by_alias=True, exclude_none=True)
     for change in changes:
         for warning in apply_assignment(BackupPolicy, document, change):
             log(f"warning: {warning}")
     changed = read_document(BackupPolicy, document)
-    if changed.continuous is None:
-        # As in a file, no value leaves this setting unchanged.
-        return changed.model_copy(update={"continuous": policy.continuous})
-    return changed
+    # As in a file, no value leaves `continuous` unchanged.
+    continuous = policy.continuous if changed.continuous is None else changed.continuous
+    values = {**dict(changed), "tiers": BackupTiers(**dict(changed.tiers)), "continuous": continuous}
+    values["copy_to"] = changed.copy_to and CopyTarget(**dict(changed.copy_to))
+    return BackupPolicy(**values)
 
 
-async def read_requested_policy(record: ClusterRecord) -> BackupPolicy:
-    """Return the latest requested backup policy. Ask the workflow, since the index lags during a step."""
+async def read_requested_record(record: ClusterRecord) -> ClusterRecord:
+    """Return the record with the latest settings. Ask the workflow, since the index lags during a step."""
     client = await connect_with_worker(load_config())
     with translate_rpc_errors(record.name):
         if is_open(await workflow_status(client, record.name, record.uid)):
             record = await query_record(client, record.name)
-    return record.config.backup
+    return record
 
 
 async def configure(name: str, settings: Settings) -> None:

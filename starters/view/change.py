@@ -59,6 +59,7 @@ def format_plan(plan: ChangePlan, output: str, price: HourlyPrice | None = None)
         _wrap(
             # Blocking findings are printed separately, as the command's errors.
             *(f"{finding.severity.lower()}: {finding}" for finding in plan.findings if not finding.blocks),
+            *(f"warning: {warning}" for warning in plan.warnings),
             *(f"note: {note}" for note in plan.notes),
         ),
     )

@@ -337,9 +337,9 @@ def test_policy_change_preserves_one_that_has_not_reached_the_index(cluster: str
     """The index follows only after the running step; here the bucket's never does."""
     assert backup.main(["policy", cluster, "--set", "keep=100"]) == 0
     capsys.readouterr()
-    assert backup.main(["policy", cluster, "--set", "tiers.daily=7", "-o", "json"]) == 0
+    assert backup.main(["policy", cluster, "--set", "tiers.daily=60", "-o", "json"]) == 0
     policy = json.loads(capsys.readouterr().out)
-    assert (policy["keep"], policy["tiers"]["daily"]) == (100, 7)
+    assert (policy["keep"], policy["tiers"]["daily"]) == (100, 60)
 
 
 @pytest.mark.usefixtures("worker")

@@ -75,3 +75,20 @@ async def test_requested_certificates_are_issued_and_only_while_etcd_has_its_quo
     with pytest.raises(WorkflowUpdateFailedError) as refused:
         await stage.configure(Settings(certificates_after=datetime.now(UTC)))
     assert "quorum" in str(refused.value.cause)
+
+
+async def test_a_partial_policy_changes_only_the_keys_that_it_names(stage: Stage) -> None:
+    await stage.start_running()
+    first = {"keep": 9, "maxAgeSeconds": 1200, "tiers": {"weekly": 12}, "copyTo": {"bucket": "my-copies"}}
+    for policy in (first, {"tiers": {"daily": 60}}):
+        await stage.configure(Settings.model_validate({"backup": policy}))
+    with pytest.raises(WorkflowUpdateFailedError) as refused:
+        await stage.configure(Settings(backup=BackupPolicy(interval_seconds=3600)))
+    assert "backup.maxAgeSeconds: is shorter than the interval" in str(refused.value.cause)
+
+    await stage.until_seen(
+        "the policy in the index", lambda: stage.world.index[stage.name].config.backup.tiers.daily == 60
+    )
+    stored = stage.world.index[stage.name].config.backup
+    assert (stored.keep, stored.tiers.weekly, stored.interval_seconds) == (9, 12, 600)
+    assert stored.copy_to is not None

@@ -6,6 +6,7 @@ Each raises ApplicationError of type InvalidInput to reject a request, and chang
 from temporalio import workflow
 
 with workflow.unsafe.imports_passed_through():
+    from wdrip.errors import InvalidInput
     from wdrip.models.cluster.record import Phase
     from wdrip.models.cluster.reference import ClusterRef, find_mismatch, find_missing_field
     from wdrip.models.cluster.requests import AdoptRequest, ScaleRequest
@@ -60,6 +61,10 @@ def validate_scale(cluster: ManagedCluster, request: ScaleRequest) -> None:
 def validate_configure(cluster: ManagedCluster, request: ConfigureRequest) -> None:
     require_same_cluster(cluster, request)
     require_running(cluster)
+    try:
+        request.settings.apply_to(cluster.record.config)
+    except InvalidInput as error:
+        reject_if(error)
     observed = cluster.state.reconcile.looked
     if request.settings.certificates_after and observed and not observed.quorum:
         raise invalid_request(

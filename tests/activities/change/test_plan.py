@@ -11,6 +11,7 @@ from activities.machine.lookup import cluster_tags
 from tests.activities.conftest import Run
 from tests.activities.indexed import add_to_index
 from tests.activities.scripted import ScriptedCloud, pool_item
+from tests.wdrip.backup_entries import entry
 from tests.wdrip.planning.change.clusters import NOW, PACKAGES, cluster, file
 from tests.world.examples import NEW_IMAGE
 from tests.world.stocked import stock
@@ -19,10 +20,12 @@ from wdrip.clients.ecs import Image
 from wdrip.errors import InvalidInput
 from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.apply.plan import ChangePlan, ChangeRequest, PlanTask
+from wdrip.models.cluster.local_data import LocalData
 from wdrip.models.package import PackageIndex
 from wdrip.models.reconcile.members import EtcdMember
 from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.stored_memory import StoredMemory
+from wdrip.store.backups import BackupStore
 
 FAMILY = "acs:alibaba_cloud_linux_3_2104_lts_x64"
 Plan = Callable[..., ChangePlan]
@@ -58,6 +61,7 @@ def cloud(tmp_path: Path) -> ScriptedCloud:
 def plan(cloud: ScriptedCloud, run: Run, monkeypatch: pytest.MonkeyPatch) -> Plan:
     # The checks of the running cluster have their own tests.
     monkeypatch.setattr("activities.change.preflight.run._select_rules", lambda _scope: [])
+    monkeypatch.setattr("activities.change.local_data.read_losses", lambda *_, **__: LocalData())
     key = add_to_index(cloud, cluster())
 
     def plan(edits: dict[str, Any] | None = None, **fields: Any) -> ChangePlan:
@@ -136,3 +140,14 @@ def test_what_a_create_would_refuse_is_refused(plan: Plan, edits: dict[str, Any]
     with pytest.raises(InvalidInput) as refusal:
         plan(edits)
     assert refusal.value.field == field
+
+
+def test_a_plan_that_shortens_retention_names_the_backups_that_go(cloud: ScriptedCloud, plan: Plan) -> None:
+    store, edits = BackupStore(cloud.bucket(""), "c1"), {"backup.tiers": {"hourly": 0, "daily": 5}}
+    for day in range(1, 7):
+        store.write_entry(entry(f"2025120{day}-1000", name="c1", cluster_uid="uid-1"))
+    planned = plan(edits)
+    assert "the next backup deletes 1 of the 6 backups: 20251201-1000" in planned.warnings
+
+    store.write_entry(entry("20251207-1000", name="c1", cluster_uid="uid-1"))
+    assert plan(edits).premises == planned.premises, "a scheduled backup must not void the approval"

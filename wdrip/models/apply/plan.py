@@ -20,10 +20,19 @@ from wdrip.models.reconcile.dependents import NameList
 
 MAX_VERSION_LENGTH = 64
 
+
+def _dump_named(config: ClusterConfig) -> dict[str, object]:
+    """Return what the user wrote. An empty setting is reset, but one that is left out stays."""
+    document = config.model_dump(mode="json", exclude_unset=True)
+    if "backup" in config.model_fields_set:
+        document["backup"] = config.backup.dump_named()
+    if "maintenance_windows" in config.model_fields_set:
+        document.setdefault("maintenanceWindows", [])
+    return document
+
+
 _UserConfig = Annotated[
-    ClusterConfig,
-    BeforeValidator(validate_as_user_input(ClusterConfig)),
-    PlainSerializer(lambda config: config.model_dump(mode="json", exclude_unset=True)),
+    ClusterConfig, BeforeValidator(validate_as_user_input(ClusterConfig)), PlainSerializer(_dump_named)
 ]
 
 
@@ -129,6 +138,8 @@ class ChangePlan(BaseModel):
     local_data: LocalData = LocalData()
     """What is lost with the machines that are replaced."""
     findings: list[PreflightFinding] = []
+    warnings: list[str] = []
+    """The protection that the cluster loses. The digest omits it, since backups come and go."""
     notes: list[Text] = []
     affected: dict[str, NameList] = Field(default_factory=dict, exclude_if=lambda lists: not lists)
     """What a rotation skips or cuts off, by `Dependent`. The digest omits it, since pods come and go."""

@@ -2,7 +2,7 @@
 
 from typing import Annotated
 
-from pydantic import AwareDatetime, BaseModel, BeforeValidator, ConfigDict, Field
+from pydantic import AwareDatetime, BaseModel, BeforeValidator, ConfigDict, Field, PlainSerializer
 
 from wdrip.models.base.parsing import validate_as_user_input
 from wdrip.models.base.text import Text
@@ -12,6 +12,11 @@ from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.maintenance import MAX_WINDOWS, MaintenanceWindow
 
 _Window = Annotated[MaintenanceWindow, BeforeValidator(validate_as_user_input(MaintenanceWindow))]
+_Policy = Annotated[
+    BackupPolicy,
+    BeforeValidator(validate_as_user_input(BackupPolicy)),
+    PlainSerializer(BackupPolicy.dump_named),
+]
 
 
 class Settings(BaseModel):
@@ -19,7 +24,8 @@ class Settings(BaseModel):
 
     model_config = ConfigDict(extra="forbid")
 
-    backup: Annotated[BackupPolicy | None, BeforeValidator(validate_as_user_input(BackupPolicy))] = None
+    backup: _Policy | None = None
+    """Changes only the keys that it names."""
     deletion_protection: bool | None = None
     certificates_after: AwareDatetime | None = None
     maintenance_windows: list[_Window] | None = Field(
@@ -28,11 +34,10 @@ class Settings(BaseModel):
     """Replaces all windows; an empty list removes them."""
 
     def apply_to(self, config: ClusterConfig) -> ClusterConfig:
+        """Return the changed configuration. Raises InvalidInput if its backup policy would be invalid."""
         changes = {name: value for name, value in self if value is not None}
-        if policy := self.backup:
-            continuous = config.backup.continuous if policy.continuous is None else policy.continuous
-            # Omit `continuous` when it is off, because wdrip 0.4.0 does not know this key.
-            changes["backup"] = policy.model_copy(update={"continuous": continuous or None})
+        if self.backup:
+            changes["backup"] = config.backup.updated_with(self.backup)
         return config.model_copy(update=changes)  # type: ignore[computed-keys]
 
     @property

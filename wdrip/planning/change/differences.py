@@ -11,7 +11,7 @@ from pydantic import BaseModel
 
 from wdrip.errors import InvalidInput
 from wdrip.models.apply.plan import Difference, Effect
-from wdrip.models.cluster.settings import SETTING_FIELDS
+from wdrip.models.cluster.settings import SETTING_FIELDS, Settings
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.usual_spellings import with_usual_spellings
 from wdrip.planning.change.migration import suggest_migration
@@ -98,15 +98,22 @@ def complete_config(present: ClusterConfig, written: ClusterConfig) -> ClusterCo
     zone_order = [*present.iaas.all_zones, *written.iaas.zones]
     zones = sorted(written.iaas.all_zones[1:], key=zone_order.index)  # All but `iaas.zoneid`.
     desired = with_value(written, "iaas.zones", zones)
-    # Other commands also set the next three fields, so a file that omits them must not reset them.
-    if "deletion_protection" not in written.model_fields_set:
-        desired = with_value(desired, "deletionProtection", present.deletion_protection)
-    if written.backup.continuous is None:
-        desired = with_value(desired, "backup.continuous", present.backup.continuous)
-    # Store False as a missing key: 0.4.0 does not know the key, and would not understand the policy.
-    desired = with_value(desired, "backup.continuous", desired.backup.continuous or None)
+    # Other commands also set the fields of `Settings`, so a file that omits them must not reset them.
+    omitted = Settings.model_fields.keys() - written.model_fields_set
+    present_values = {name: getattr(present, name) for name in omitted}
+    desired = desired.model_copy(update=present_values)  # type: ignore[computed-keys]
+    desired = with_value(desired, "backup", present.backup.updated_with(written.backup))
     times = filter(None, (present.certificates_after, written.certificates_after))
     return with_value(desired, "certificatesAfter", max(times, default=None))
+
+
+def list_preserved_fields(written: ClusterConfig, desired: ClusterConfig) -> list[str]:
+    """Return the fields that keep the cluster's value, where a create from the file would get another."""
+    from_file, completed = _list_values(written), _list_values(desired)
+    # These two have no fixed default that a user could expect to get back.
+    fields = (field for field in completed if field not in ("certificatesAfter", "backup.continuous"))
+    settings = (field for field in fields if EFFECTS.get(_find_path(field) or "") is Effect.SETTING)
+    return [field for field in settings if completed[field] != from_file.get(field)]
 
 
 def list_differences(present: ClusterConfig, desired: ClusterConfig) -> list[Difference]:

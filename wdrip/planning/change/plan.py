@@ -12,7 +12,13 @@ from wdrip.models.change.template import Template
 from wdrip.models.cluster.record import ClusterRecord, Versions
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.package import PackageEntry
-from wdrip.planning.change.differences import complete_config, list_differences, with_differences, with_value
+from wdrip.planning.change.differences import (
+    complete_config,
+    list_differences,
+    list_preserved_fields,
+    with_differences,
+    with_value,
+)
 from wdrip.planning.change.proxy_mode import list_proxy_notes
 from wdrip.planning.change.stages import has_pending_worker_upgrade, list_stages
 from wdrip.planning.change.upgrade_versions import list_version_differences, plan_chain, resolve_version
@@ -85,6 +91,8 @@ def plan_request(
         stages = _with_old_package(stages, software)
 
     notes = [*_list_notes(desired, differences), *_list_upgrade_notes(record, chain)]
+    if request.config and (preserved := list_preserved_fields(request.config, desired)):
+        notes.append(f"the file leaves out {abbreviate_list(preserved, 6)}, so the cluster's values stay")
     if chain or upgrades_workers:
         differences = [*_list_upgrades(record, chain), *differences]
     elif are_workers_behind:
@@ -98,6 +106,7 @@ def plan_request(
         differences=differences,
         config=None if config is present else config,
         stages=stages,
+        warnings=list(_warn_of_open_api(present, desired)),
         notes=notes,
     )
 
@@ -129,7 +138,9 @@ def with_plan_digest(plan: ChangePlan, record: ClusterRecord) -> ChangePlan:
         record.uid,
         record.change.id if record.change else "",
         record.template.model_dump_json(),
-        approved.model_dump_json(exclude={"local_data", "findings", "notes", "affected", "premises"}),
+        approved.model_dump_json(
+            exclude={"local_data", "findings", "warnings", "notes", "affected", "premises"}
+        ),
         plan.local_data.premises,
     )
     # The digest is stored as `premises`.
@@ -170,6 +181,18 @@ def _summarize(differences: Sequence[Difference], stages: Sequence[ChangeStage])
     workers = " on the worker nodes" if first.effect is Effect.WORKERS else ""
     rest = f", with {abbreviate_list(others)}" if others else ""
     return f"Kubernetes {first.present} to {first.desired}{workers}{rest}"
+
+
+def _warn_of_open_api(present: ClusterConfig, desired: ClusterConfig) -> Iterator[str]:
+    """Warn if the change removes the allow-list of the API server, or makes it match every address."""
+
+    def is_open(config: ClusterConfig) -> bool:
+        sources = config.api_endpoint.allowed_sources
+        return sources is None or "0.0.0.0/0" in sources
+
+    if is_open(desired) and not is_open(present):
+        who = "anyone on the internet" if desired.api_endpoint.public else "anyone with a route into the VPC"
+        yield f"the API server is no longer limited by apiEndpoint.allowedSources: it opens to {who}"
 
 
 def _list_notes(desired: ClusterConfig, differences: Sequence[Difference]) -> list[str]:

@@ -2,13 +2,16 @@
 
 from collections.abc import Sequence
 from contextlib import suppress
+from datetime import timedelta
 
 from temporalio import activity
 
 from activities.api.session import cluster_api
-from activities.machine import lookup
-from activities.machine.local_data import read_node_data
+from activities.machine.local_data import read_cluster_data
+from activities.machine.lookup import list_instances, to_machine_state
+from activities.store.memory import read_memory
 from activities.store.records import read_record
+from activities.support import clock
 from activities.support.clients import ActivityGroup, Clients
 from wdrip import names
 from wdrip.clients.kubernetes.objects.custom_resources import node_pool_state
@@ -18,6 +21,9 @@ from wdrip.models.cluster.local_data import LocalData, MachinesTask
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import MachineState, NodeState
 from wdrip.planning.workloads.losses import list_losses, select_machines
+
+_TRUST_MEMORY_FOR = timedelta(hours=2)
+"""The volumes of a cluster that wdrip can reach are read at least every hour."""
 
 
 class LocalDataConsent(ActivityGroup):
@@ -45,9 +51,9 @@ class LocalDataConsent(ActivityGroup):
         # Only the index entry lists the worker nodes, which finds those that have lost their tags.
         with suppress(WdripError):
             record = record.with_workers_of(read_record(self._clients, record.key.any_copy))
-        instances = lookup.list_instances(self._clients.ecs(record.provider), record)
+        instances = list_instances(self._clients.ecs(record.provider), record)
         used = (instance for instance in instances if instance.tags.get(names.TAG_ROLE) != names.ROLE_COMING)
-        return [lookup.to_machine_state(instance, record) for instance in used]
+        return [to_machine_state(instance, record) for instance in used]
 
 
 def read_losses(
@@ -57,14 +63,34 @@ def read_losses(
 
     only_known: leave out the machines on which data merely cannot be ruled out.
     """
-    with cluster_api(clients, record) as api:
-        data = {machine.node_name: read_node_data(api, machine.node_name) for machine in machines}
+    data = read_cluster_data(clients, record, [machine.node_name for machine in machines])
+    try:
+        nodes, pools = _read_consent(clients, record)
+    except WdripError as error:
+        # Consent that cannot be read does not count, so the user is asked again.
+        nodes, pools = {}, {}
+        if not _was_read_recently(clients, record):
+            doubt = {"unknown": f"the cluster was not read recently: {error}"}
+            data = {node: remembered.model_copy(update=doubt) for node, remembered in data.items()}
     if only_known:
         machines = [machine for machine in machines if data[machine.node_name].volumes]
-    nodes, pools = dict[str, NodeState](), dict[str, NodePoolSpec]()
-    if any(found.volumes and not found.unknown for found in data.values()):
-        # Consent that cannot be read does not count, so the user is asked again.
-        with suppress(WdripError), cluster_api(clients, record) as api:
-            nodes = {node.name: node for node in api.nodes()}
-            pools = {pool.name: pool.spec for pool in map(node_pool_state, api.node_pools())}
     return list_losses(machines, data, nodes, pools)
+
+
+def _read_consent(
+    clients: Clients, record: ClusterRecord
+) -> tuple[dict[str, NodeState], dict[str, NodePoolSpec]]:
+    """Return the Nodes and the pools' specs by name. Raises the client's errors."""
+    with cluster_api(clients, record) as api:
+        api.check_health()
+        nodes = {node.name: node for node in api.nodes()}
+        return nodes, {pool.name: pool.spec for pool in map(node_pool_state, api.node_pools())}
+
+
+def _was_read_recently(clients: Clients, record: ClusterRecord) -> bool:
+    """True if the memory can rule data out. A cluster that wdrip cannot reach may still serve its users."""
+    try:
+        located = read_memory(clients, record.key).memory.survey.located
+    except WdripError:
+        return False
+    return located is not None and clock.now() - located <= _TRUST_MEMORY_FOR

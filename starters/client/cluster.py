@@ -37,6 +37,7 @@ from wdrip.clients.temporal.workflow_service import query_in_full
 from wdrip.errors import InvalidInput, PermanentError, WdripError
 from wdrip.models.apply.plan import ChangePlan, ChangeRequest
 from wdrip.models.base.stored import NotUnderstoodError
+from wdrip.models.cluster.local_data import LocalData, LocalDataRequest, ReleaseRequest
 from wdrip.models.cluster.pause import PauseRequest, ResumeRequest
 from wdrip.models.cluster.progress import Progress
 from wdrip.models.cluster.record import ClusterRecord, Phase
@@ -59,6 +60,8 @@ Answer = TypeVar("Answer", bound=BaseModel)
 WORKFLOW = "Cluster"
 CREATE = "create"
 DELETE = "delete"
+READ_LOCAL_DATA = "read_local_data"
+RELEASE = "release"
 SCALE = "scale"
 RECOVER = "recover"
 APPROVE = "approve"
@@ -93,12 +96,26 @@ async def request_delete(
 ) -> Accepted:
     """Request a cluster's deletion. Given the index entry, this works without a running workflow.
 
-    Raises InvalidInput if there is no such cluster or it is still being created.
+    Raises InvalidInput if there is no such cluster, it is still being created, or the request lacks consent
+    to the loss of local data.
     """
     if record is None:
         return await _update(client, name, DELETE, (request,))
     state = ClusterState(cluster=name, record=record, bucket=request.bucket)
     return await _update_with_start(client, DELETE, request, state, Accepted)
+
+
+async def request_local_data(
+    client: Client, ref: ClusterRef, record: ClusterRecord, machines: Sequence[str] = ()
+) -> LocalData:
+    """Return the local data of these machines, by default of all. Raises InvalidInput for an unknown one."""
+    request = LocalDataRequest(machines=list(machines), **dict(ref))
+    return await _update_from_record(client, READ_LOCAL_DATA, request, record, LocalData)
+
+
+async def request_release(client: Client, request: ReleaseRequest, record: ClusterRecord) -> Accepted:
+    """Consent to the loss of machines' local data. Raises InvalidInput if one is not the cluster's."""
+    return await _update_from_record(client, RELEASE, request, record, Accepted)
 
 
 async def request_scale(client: Client, request: ScaleRequest, record: ClusterRecord) -> Accepted:

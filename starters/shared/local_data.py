@@ -6,11 +6,14 @@ import click
 
 from starters.runtime.terminal import confirm
 from wdrip.errors import InvalidInput
+from wdrip.models.base.text import abbreviate_list
 
-OPTION = "--delete-local-volumes"
+_MAX_IN_ERROR = 5
 
 local_volumes_option = click.option(
-    OPTION, is_flag=True, help="Consent to the loss of the local data that the command names; --yes does not."
+    "--delete-local-volumes",
+    is_flag=True,
+    help="Consent to the loss of the local data that the command names; --yes does not.",
 )
 
 
@@ -29,5 +32,5 @@ def confirm_loss(question: str, losses: Sequence[str]) -> bool:
 def require_consent(losses: Sequence[str], *, yes: bool, delete_local_volumes: bool) -> None:
     """Raise InvalidInput if local data would be lost, no question is asked, and the option is missing."""
     if losses and yes and not delete_local_volumes:
-        problem = f"does not cover the loss of local data: {'; '.join(losses)}"
-        raise InvalidInput("--yes", problem, f"copy the data that you need, and add {OPTION}")
+        problem = f"does not cover the loss of local data: {abbreviate_list(losses, _MAX_IN_ERROR)}"
+        raise InvalidInput("--yes", problem, "copy the data that you need, and add --delete-local-volumes")

@@ -38,7 +38,7 @@ async def read(cluster: ManagedCluster, machines: Sequence[str] = ()) -> LocalDa
     except FailureError as error:
         if failure_type(error) == INVALID_INPUT:
             raise unwrap(error) from error
-        loss = f"local data cannot be ruled out ({describe_failure(error)})"
+        loss = f"any machine: local data cannot be ruled out ({describe_failure(error)})"
         return LocalData(losses=[loss], needs_consent=list(machines) or [_UNREAD], premises=_UNREAD)
 
 

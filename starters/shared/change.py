@@ -20,7 +20,8 @@ from starters.client.session import cluster_ref, find_record, load_config, open_
 from starters.client.temporal import connect_with_worker
 from starters.runtime.logging import log
 from starters.runtime.run import DONE, FAILED
-from starters.runtime.terminal import confirm, require_terminal
+from starters.runtime.terminal import require_terminal
+from starters.shared.local_data import confirm_loss, require_consent
 from starters.shared.options import ChangeOptions
 from starters.shared.recovery import run_recovery
 from starters.view.change import describe_upgraded, format_plan, format_report
@@ -90,7 +91,9 @@ async def change_cluster(name: str, request: ChangeRequest, options: ChangeOptio
         require_terminal(options.yes)
     if not plan.is_empty:
         question = f"Change {name} ({target.ref.describe()})?"
-        if not (options.yes or confirm(question)):
+        losses = plan.local_data.losses if plan.local_data.needs_consent else []
+        require_consent(losses, yes=options.yes, delete_local_volumes=options.delete_local_volumes)
+        if not (options.yes or confirm_loss(question, losses)):
             log("nothing was changed")
             return DONE
         await _begin(target, request, plan, setups)
@@ -186,7 +189,8 @@ async def _begin(target: _Target, request: ChangeRequest, plan: ChangePlan, setu
     if plan.config and plan.config.backup.copy_to != target.record.config.backup.copy_to:
         await asyncio.to_thread(require_second_bucket, target.provider, plan.config.backup)
     # `premises` is the plan's digest. The workflow rejects the request if the plan has changed since.
-    approved = request.model_copy(update={"premises": plan.premises})
+    consent = {"premises": plan.premises, "delete_local_volumes": bool(plan.local_data.needs_consent)}
+    approved = request.model_copy(update=consent)
     try:
         if setups.reference:
             await asyncio.to_thread(setups.upload)

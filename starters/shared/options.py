@@ -13,6 +13,7 @@ from starters.runtime.advice import advised_context
 from starters.runtime.logging import verbose_option
 from starters.runtime.run import CONTEXT
 from starters.runtime.times import parse_at
+from starters.shared.local_data import local_volumes_option
 from starters.view.documents import TABLES
 from wdrip.errors import InvalidInput
 from wdrip.models.base.times import DURATION_EXAMPLES, duration_to_seconds, parse_duration
@@ -286,6 +287,7 @@ class ChangeOptions:
     stop: bool
     wait: bool
     output: str
+    delete_local_volumes: bool = False
 
     def require_usable(self) -> None:
         """Raise InvalidInput if the options contradict each other."""
@@ -301,6 +303,7 @@ def change_options(function: Callable[..., Any]) -> Callable[..., Any]:
             "--plan", is_flag=True, help="Show the plan and its preflight checks, and change nothing."
         ),
         click.option("--yes", is_flag=True, help="Do not ask for confirmation."),
+        local_volumes_option,
         click.option(
             "--no-rehearsal", is_flag=True, help="Do not rehearse a new minor version in a sandbox."
         ),

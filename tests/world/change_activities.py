@@ -4,6 +4,7 @@ from collections.abc import Callable
 
 from temporalio import activity
 
+from tests.world.local_data import list_world_losses
 from tests.world.stocked import PACKAGE
 from tests.world.world import World
 from wdrip.models.apply.plan import ChangePlan, PlanTask
@@ -11,6 +12,7 @@ from wdrip.models.backup.index import BackupIndex
 from wdrip.models.package import PackageEntry
 from wdrip.models.reconcile.memory import Memory
 from wdrip.package.versions import companions
+from wdrip.planning.change.machines import PlannedRollouts
 from wdrip.planning.change.plan import plan_request, require_well_formed, with_plan_digest
 from wdrip.planning.change.rollback import plan_finalize, plan_rollback
 from wdrip.planning.change.rotation import plan_rotation
@@ -43,6 +45,9 @@ def change_activities(world: World) -> list[Callable[[PlanTask], object]]:
             plan = plan_finalize(record, seen.machines)
         else:
             plan = plan_request(record, task.request, [OLD, NEW], "exact")
+        rollouts = PlannedRollouts.of(record, plan.stages, plan.template)
+        masters = [machine for machine in seen.machines if rollouts.replaces(machine, None, Memory())]
+        plan = plan.model_copy(update={"local_data": list_world_losses(world, masters)})
         return with_plan_digest(plan, record)
 
     @activity.defn(no_thread_cancel_exception=True)

@@ -250,9 +250,8 @@ def check_daemon_sets(reads: Reads) -> Iterable[Finding]:
 
 
 def check_volumes(reads: Reads) -> Iterator[Finding]:
-    """Find the subscriptions and local volumes that replacing the machines would affect."""
+    """Find the machines with subscriptions, and the volumes whose machine is unknown."""
     yield from nodes.check_subscriptions(reads.machines(), reads.replaced_nodes())
-    yield from nodes.check_volumes(reads.nodes(), reads.removal_cost())
     yield from nodes.check_unlocated_volumes(reads.nodes(), *reads.volumes_and_pods())
 
 

@@ -49,10 +49,10 @@ def run_preflight(
 
 
 def check_rollback(clients: Clients, record: ClusterRecord, plan: ChangePlan) -> list[PreflightFinding]:
-    """Return the findings for a rollback. A rollback may be urgent, so only data loss is an error."""
+    """Return the findings for a rollback. A rollback may be urgent, so none of them is an error."""
     scope = Scope.of_rollback(record, plan)
     rules = [
-        (check, rule if rule is checks.check_volumes else _downgrade_to_warnings(rule))
+        (check, _downgrade_to_warnings(rule))
         for check, rule in _select_rules(scope)
         if check in _ROLLBACK_CHECKS or rule is checks.check_new_kubelet_gates
     ]

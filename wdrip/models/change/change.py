@@ -102,7 +102,7 @@ class Change(Stored):
     previous: Template | None = None
     """The outdated machines' template, which a stop rolls back to. Cleared once they are replaced."""
     ignores_nodes: bool = Field(default=False, exclude_if=lambda ignores: not ignores)
-    """True after `--ignore-preflight nodes`: outdated machines are replaced even with local volumes."""
+    """True after `--ignore-preflight nodes`: a Node is drained even if pods can run on no other."""
     reverts_proxy: bool = Field(default=False, exclude_if=lambda reverts: not reverts)
     """True if the change was stopped in SwitchProxyMode, so that its clean-up stage rolls the Nodes back."""
 

@@ -9,6 +9,7 @@ from tests.activities.change.actions.changes import NOW, hold
 from tests.activities.change.preflight.preflight_cluster import PreflightCluster, assert_finds
 from wdrip import names
 from wdrip.clients.ecs import InstanceType
+from wdrip.models.observation.workload import LocalVolume
 from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.stored_memory import StoredMemory
 
@@ -55,12 +56,10 @@ def test_what_is_tied_to_a_node_name_is_named(cluster):
     name, cluster.pool["spec"]["strategy"] = cluster.workers[0], NO_SURGE
     cluster.add_pod("pinned", name, nodeSelector={"kubernetes.io/hostname": name})
     cluster.add_pod("bare", name)["metadata"]["ownerReferences"] = []
-    cluster.add_local_volume("local-1", name)
     taints = ("dedicated", "node.kubernetes.io/unschedulable")
     cluster.nodes[name]["spec"]["taints"] = [{"key": key, "effect": "NoSchedule"} for key in taints]
     assert_finds(
         cluster.upgrade(),
-        ("nodes", "Error", "PersistentVolume local-1"),
         ("nodes", "Error", "default/pinned selects the name of its Node"),
         ("nodes", "Warning", "default/bare has no controller"),
         ("nodes", "Warning", "taint dedicated"),
@@ -91,23 +90,6 @@ def test_copied_label_is_lost_if_a_node_is_drained_before_its_replacement_exists
     assert [found.severity for found in cluster.upgrade()] == severities
 
 
-@pytest.mark.parametrize(
-    ("source", "label"),
-    [
-        ({"local": {"path": "/data"}}, "example.com/set-by-hand"),
-        ({"csi": {"driver": "topolvm.io"}}, "topology.topolvm.io/node"),
-        ({"hostPath": {"path": "/data"}}, ""),
-    ],
-)
-def test_local_volume_is_named_with_its_claim_its_pod_and_the_consent_command(cluster, source, label):
-    name = cluster.workers[0]
-    cluster.nodes[name]["metadata"]["labels"] |= {label: "first"} if label else {}
-    cluster.add_volume("pv", source, label, "first")
-    cluster.add_pod("db-0", name, volumes=[{"name": "d", "persistentVolumeClaim": {"claimName": "data-pv"}}])
-    command = f"kubectl annotate node {name} wdrip/delete-local-volumes=true"
-    assert_finds(cluster.upgrade(), ("nodes", "Error", "claim default/data-pv of pod db-0", command))
-
-
 def test_host_path_volume_that_cannot_be_located_is_a_warning(cluster):
     cluster.add_volume("pv", {"hostPath": {"path": "/data"}})
     assert_finds(cluster.upgrade(), ("nodes", "Warning", "default/data-pv", "no pod mounts"))
@@ -115,20 +97,12 @@ def test_host_path_volume_that_cannot_be_located_is_a_warning(cluster):
 
 def test_host_path_volume_is_located_by_a_mount_that_was_seen_earlier(cluster):
     cluster.add_volume("pv", {"hostPath": {"path": "/data"}})
-    memory = Memory(mounted_claims={cluster.workers[0]: ("default/data-pv",)})
+    memory = Memory(
+        local_data={cluster.workers[0]: (LocalVolume(name="pv", claim="default/data-pv", by_mount=True),)}
+    )
     stored = StoredMemory(cluster_uid=cluster.record.uid, version=1, at=NOW, memory=memory)
     write_memory(cluster.cloud, cluster.record.key, stored)
-    assert_finds(cluster.upgrade(), ("nodes", "Error", "claim default/data-pv", cluster.workers[0]))
-
-
-def test_consent_of_the_node_or_of_its_pool_makes_a_local_volume_a_warning(cluster):
-    first, second = cluster.workers
-    cluster.add_local_volume("a", first)
-    cluster.add_local_volume("b", second)
-    cluster.nodes[first]["metadata"]["annotations"] = {"wdrip/delete-local-volumes": "true"}
-    assert_finds(cluster.upgrade(), ("nodes", "Error", "data-b"), ("nodes", "Warning", "data-a"))
-    cluster.pool["spec"]["drain"] = {"deleteLocalVolumes": True}
-    assert_finds(cluster.upgrade(), ("nodes", "Warning", "data-a"), ("nodes", "Warning", "data-b"))
+    assert cluster.upgrade() == []
 
 
 def test_replacements_count_as_room_and_smaller_ones_cause_only_a_warning(cluster, monkeypatch):
@@ -180,7 +154,7 @@ def test_held_machine_refuses_no_upgrade(cluster, retired):
     name = cluster.workers[0]
     cluster.add_local_volume("kept", name)
     cluster.nodes[name]["status"] |= {"conditions": [], "nodeInfo": {"kubeletVersion": "v1.33.0"}}
-    assert {found.check for found in cluster.upgrade()} == {"skew", "health", "nodes"}
+    assert {found.check for found in cluster.upgrade()} == {"skew", "health"}
     if retired:
         cluster.cloud.machines.tag_instances(["i-w0"], {names.TAG_ROLE: names.ROLE_RETIRED})
     else:

@@ -43,19 +43,7 @@ def back(cluster, recovery):
     )
 
 
-@pytest.mark.parametrize("role", ["masters", "workers"])
-def test_rollback_is_refused_for_local_data_on_a_node_that_it_replaces(cluster, back, role):
-    new, old, *_ = getattr(cluster, role)
-    cluster.add_local_volume("stays", old)
-    assert back().findings == []
-    cluster.add_local_volume("lost", new)
-    assert_finds(back().findings, ("nodes", "Error", "PersistentVolume lost (claim"))
-    ordered = back(ignored_checks=["nodes"])
-    assert ordered.blocking == []
-    assert "lose their local volumes" in ordered.notes[-1]
-
-
-def test_rollback_only_warns_of_what_loses_no_data(cluster, back):
+def test_rollback_only_warns(cluster, back):
     cluster.add_pod("pinned", cluster.workers[0], nodeSelector={"kubernetes.io/hostname": cluster.workers[0]})
     assert_finds(back().findings, ("nodes", "Warning", "default/pinned"))
 

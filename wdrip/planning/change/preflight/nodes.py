@@ -12,6 +12,7 @@ from wdrip.models.observation.workload import (
     SAFE_TO_EVICT,
     Amounts,
     BudgetState,
+    LocalVolume,
     NodeCapacity,
     PodState,
     VolumeState,
@@ -19,7 +20,6 @@ from wdrip.models.observation.workload import (
 )
 from wdrip.planning.facts import subscriptions
 from wdrip.planning.pools.drain import find_blocked_pods
-from wdrip.planning.workloads.consent import consent_command
 from wdrip.planning.workloads.removal import RemovalCost, StrandedPod, assess_removal
 from wdrip.planning.workloads.scheduling import (
     free_resources,
@@ -48,11 +48,10 @@ class NodeFacts:
     """The label keys that were set with kubectl. A controller sets its own labels on a new Node too."""
     paused: bool = False
     has_consent: bool = False
-    """True if a user has allowed wdrip to delete its local volumes."""
     held: bool = False
     """True if its machine is broken, and stays because of its local volumes. No change replaces it."""
-    mounted_claims: tuple[str, ...] = ()
-    """The Node's entry in `Memory.mounted_claims`."""
+    mounted_claims: tuple[LocalVolume, ...] = ()
+    """The Node's entry in `Memory.local_data`."""
 
     @property
     def name(self) -> str:
@@ -218,21 +217,6 @@ def assess_change(
     return assess_removal(workload, replacements.keys(), list(replacements.values()), mounts)
 
 
-def check_volumes(nodes: Sequence[NodeFacts], cost: RemovalCost) -> Iterator[Finding]:
-    """Report the local volumes of each Node. They are an error unless a user has consented to their loss."""
-    for node in nodes:
-        volumes = [f"{volume.name} ({volume.describe()})" for volume in cost.volumes.get(node.name, ())]
-        if not volumes:
-            continue
-        text = f"PersistentVolume {abbreviate_list(volumes)} exists only on Node {node.name}"
-        if node.has_consent:
-            remedy = "a user has allowed the deletion, so copy what you still need first"
-            yield Finding(f"{text}, and is deleted with its machine", remedy, Status.WARNING)
-        else:
-            remedy = f"move the data first, or allow its deletion with `{consent_command(node.name)}`"
-            yield Finding(f"{text}, and would be deleted with its machine", remedy)
-
-
 def check_subscriptions(machines: Iterable[MachineState], replaced: Collection[str]) -> Iterator[Finding]:
     """Warn about machines that the change cannot replace yet. replaced: the names of the Nodes to replace."""
     subscribed = [machine for machine in machines if machine.subscribed_until]
@@ -249,7 +233,7 @@ def check_unlocated_volumes(
 ) -> Iterator[Finding]:
     """Warn about `hostPath` volumes on an unknown machine, which wdrip cannot protect from deletion."""
     mounted = {f"{pod.namespace}/{claim}" for pod in pods if pod.node for claim in pod.claims}
-    mounted |= {claim for node in nodes for claim in node.mounted_claims}
+    mounted |= {volume.claim for node in nodes for volume in node.mounted_claims}
     unlocated = [
         f"{volume.name} (claim {volume.claim})"
         for volume in volumes

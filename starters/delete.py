@@ -10,6 +10,7 @@ import click
 from starters.runtime.logging import log
 from starters.runtime.run import DONE, make_main
 from starters.runtime.terminal import require_terminal, wrap_for_terminal
+from starters.shared.local_data import describe_loss, local_volumes_option, require_consent
 from starters.shared.options import context_option, name_argument, wait_option
 from wdrip.errors import InvalidInput
 from wdrip.process_exit import exit_process
@@ -25,32 +26,41 @@ if TYPE_CHECKING:
               "name, even of earlier clusters; by default they are retained.")  # fmt: skip
 @wait_option(default=False)
 @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
+@local_volumes_option
 @context_option
-def command(name: str, force: bool, delete_backups: bool, wait: bool, yes: bool) -> int:
-    """Delete a cluster: machines, network, addresses, roles, secrets."""
+def command(name: str, *, yes: bool, **options: bool) -> int:
+    """Delete a cluster: machines, network, addresses, roles, secrets.
+
+    Names the local data that is lost, and asks. Unless the backups are deleted too, a last one is taken.
+    """
     require_terminal(yes)
-    return asyncio.run(_delete(name, force, delete_backups, wait, yes))
+    return asyncio.run(_delete(name, yes=yes, **options))
 
 
-def _confirm(name: str, ref: "ClusterRef", *, delete_backups: bool) -> None:
+def _confirm(name: str, ref: "ClusterRef", losses: list[str], *, delete_backups: bool) -> None:
     question = f"This permanently deletes cluster {name} ({ref.describe()})"
     question += (
         f", and every backup under the name {name}, also of earlier clusters."
         if delete_backups
         else "; its backups are retained."
     )
+    if losses:
+        question = f"{describe_loss(losses)}\n{question}"
     question = wrap_for_terminal(f"{question} Type its name to continue", sys.stderr, len(f": {name}"))
     answer = click.prompt(question, err=True)
     if answer != name:
         raise InvalidInput("confirmation", f"`{answer}` is not `{name}`", "nothing was deleted; try again")
 
 
-async def _delete(name: str, force: bool, delete_backups: bool, wait: bool, yes: bool) -> int:
-    from starters.client.cluster import find_cluster, request_delete
+async def _delete(
+    name: str, *, force: bool, delete_backups: bool, delete_local_volumes: bool, wait: bool, yes: bool
+) -> int:
+    from starters.client.cluster import find_cluster, request_delete, request_local_data
     from starters.client.leftovers import describe_leftovers, describe_subscriptions
     from starters.client.session import load_config
     from starters.client.temporal import connect_with_worker
     from starters.view.follow import follow
+    from wdrip.models.cluster.local_data import LocalData
     from wdrip.models.cluster.requests import DeleteRequest
 
     config = load_config()
@@ -60,15 +70,26 @@ async def _delete(name: str, force: bool, delete_backups: bool, wait: bool, yes:
     leftovers = await asyncio.to_thread(describe_leftovers, provider, record) if record else []
     if record and (subscriptions := await asyncio.to_thread(describe_subscriptions, provider, record)):
         log(f"warning: {subscriptions}")
+    data = await request_local_data(client, ref, record) if record else LocalData()
+    if data.needs_consent:
+        require_consent(data.losses, yes=yes, delete_local_volumes=delete_local_volumes)
     if yes:
         log(f"delete cluster [{name}]: {ref.describe()}")
+        for loss in data.losses:
+            log(f"warning: lost with {loss}")
     else:
         _log_leftovers(
             leftovers, "to have them removed, first delete the cluster's Services and volume claims"
         )
-        _confirm(name, ref, delete_backups=delete_backups)
+        _confirm(name, ref, data.losses, delete_backups=delete_backups)
     request = DeleteRequest(
-        force=force, delete_backups=delete_backups, requested_by=getpass.getuser(), **dict(ref)
+        force=force,
+        delete_backups=delete_backups,
+        # An answer covers the data that its question named, and nothing that has appeared since.
+        delete_local_volumes=delete_local_volumes if yes else bool(data.needs_consent),
+        premises="" if yes else data.premises,
+        requested_by=getpass.getuser(),
+        **dict(ref),
     )
     accepted = await request_delete(client, name, request, record)
     for note in accepted.notes:

@@ -66,7 +66,7 @@ def shared(stack: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[L
         assert "masterset.alibabacloud.com/masterset edited" in printed
         cluster.await_masters(3, 2 * JOINED_SECONDS)
     yield cluster
-    stack.wdrip("delete", "-n", SHARED, "--delete-backups", "--yes", "--wait")
+    stack.wdrip("delete", "-n", SHARED, "--delete-backups", "--delete-local-volumes", "--yes", "--wait")
     assert_nothing_left(stack, SHARED)
 
 

@@ -82,7 +82,7 @@ def serving_cluster(
     cluster.edit("s/desiredCapacity: 0/desiredCapacity: 1/", "nodepool", POOL)
     cluster.await_pool(POOL, 1, JOINED_SECONDS)
     yield cluster
-    stack.wdrip("delete", "-n", name, "--delete-backups", "--yes", "--wait")
+    stack.wdrip("delete", "-n", name, "--delete-backups", "--delete-local-volumes", "--yes", "--wait")
     assert_nothing_left(stack, name)
 
 

@@ -58,7 +58,7 @@ def cluster(stack, tmp_path_factory):
     open_shop(live, "shop", IMAGE)
     in_database(live, "echo old-orders >/data/file")
     yield live
-    stack.wdrip("delete", "-n", NAME, "--delete-backups", "--yes", "--wait")
+    stack.wdrip("delete", "-n", NAME, "--delete-backups", "--delete-local-volumes", "--yes", "--wait")
     assert_nothing_left(stack, NAME)
 
 

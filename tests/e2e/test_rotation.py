@@ -458,7 +458,7 @@ def test_recovery_onto_another_cluster_takes_the_newest_credentials_of_the_sourc
     assert [request_with_token(target, token) for token in tokens] == [401, 401, 200]
     target.await_pool(POOL, 2, JOINED_SECONDS)
     assert len(reach_by_name(target)) == 3
-    stack.wdrip("delete", "-n", target.name, "--delete-backups", "--yes", "--wait")
+    stack.wdrip("delete", "-n", target.name, "--delete-backups", "--delete-local-volumes", "--yes", "--wait")
 
 
 def test_no_key_is_in_a_history_a_log_or_a_plan(completed):

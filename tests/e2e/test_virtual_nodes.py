@@ -58,7 +58,7 @@ def cluster(stack, tmp_path_factory) -> Iterator[LiveCluster]:
     cluster = LiveCluster(stack, kubeconfig, NAME, kubectl)
     cluster.kubectl("apply", "-f", "-", stdin=WEB)
     yield cluster
-    stack.wdrip("delete", "-n", NAME, "--delete-backups", "--yes", "--wait")
+    stack.wdrip("delete", "-n", NAME, "--delete-backups", "--delete-local-volumes", "--yes", "--wait")
     assert_nothing_left(stack, NAME)
 
 

@@ -103,7 +103,10 @@ def test_local_volumes_survive_an_upgrade_until_a_user_consents(
         ("upgrade", NAME, "--kubernetes", NEWEST_VERSION, "--no-rehearsal", "--yes"),
     )
     early = Database.start(cluster, "early", POOL, busybox_image(OLD))
-    assert early.is_named_in(stack.wdrip(*upgrade, fails=2).err)
+    for command in ((*upgrade, "--ignore-preflight", "nodes"), ("delete", NAME, "--yes")):
+        refusal = " ".join(stack.wdrip(*command, fails=2).err.split())
+        assert "claim default/data-early-0 of pod early-0" in refusal
+        assert "--delete-local-volumes" in refusal
     early.assert_undisturbed()
     cluster.kubectl("delete", "statefulset/early", "pvc/data-early-0", "pv/early")
 

@@ -11,6 +11,7 @@ from wdrip.models.cluster.progress import StepStatus
 from wdrip.models.cluster.record import Phase
 
 ACTIVITIES_OF_A_DELETE = (
+    "take_backup",
     "save_record",
     "unschedule_backups",
     "delete_machines",

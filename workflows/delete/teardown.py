@@ -32,6 +32,13 @@ def _step(name: str, title: str, waiting_for: str = "the bucket to answer", minu
     return StepInfo(name, title, waiting_for, timedelta(minutes=minutes), on_timeout)
 
 
+LAST_BACKUP = StepInfo(
+    "last-backup",
+    "Take a last backup",
+    "a snapshot of etcd in the bucket",
+    timedelta(minutes=5),
+    "the cluster is deleted, and its earlier backups stay",
+)
 MARK_DELETING = _step("mark-deleting", "Mark the cluster as being deleted")
 
 ENTRY = Removal(BucketObjects.remove_record, _step("delete-entry", "Remove the index entry"))

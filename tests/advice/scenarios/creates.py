@@ -2,6 +2,7 @@
 
 _PACKAGES = "tests/starters/test_package_advice.py::test_"
 _CREATES = "tests/starters/test_create_advice.py::test_"
+_LOCAL_DATA = "tests/starters/test_local_data.py::test_"
 _DOCTOR = "tests/starters/doctor/test_doctor_advice.py::test_"
 
 _CREATE_GETS_PACKAGES = _PACKAGES + "a_create_gets_its_packages"
@@ -30,6 +31,13 @@ SCENARIOS: dict[tuple[str, str], tuple[int, list[str]]] = {
         [_DOCTOR + "the_second_bucket_is_made_by_a_create"],
     ),
     ("starters/client/doctor/cloud.py", "wdrip key"): (1, [_NEW_ACCOUNT]),
+    ("starters/shared/local_data.py", "--delete-local-volumes"): (
+        1,
+        [
+            _LOCAL_DATA + "delete_with_yes_alone_keeps_a_cluster_with_local_data",
+            _LOCAL_DATA + "upgrade_names_the_data_and_neither_yes_nor_an_ignored_check_is_consent",
+        ],
+    ),
     ("starters/get.py", "wdrip build"): (1, [_PACKAGES + "an_empty_list_of_packages_is_filled"]),
     ("wdrip/models/cluster/requests.py", "wdrip create"): (
         1,

@@ -296,7 +296,7 @@ class MachineSteps:
         for machine in find_retired(ecs, task.record, [target.instance_id]):
             if machine.hold:
                 with cluster_api(self._clients, task.record) as api:
-                    return release(ecs, api, task.record, machine)
+                    return release(self._clients, task.record, api, machine)
         return ""
 
     def _check_local_volumes(self, task: StepCall, machine: MachineState) -> str:

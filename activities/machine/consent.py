@@ -1,6 +1,6 @@
 """The last check before a machine or its system disk is destroyed."""
 
-from collections.abc import Iterable
+from collections.abc import Sequence
 
 from activities.machine.local_data import read_node_data, recall_mounts
 from activities.machine.lookup import find_machine
@@ -11,6 +11,7 @@ from wdrip.clients.kubernetes.objects.custom_resources import node_pool_state
 from wdrip.errors import PermanentError, WdripError
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import MachineState
+from wdrip.models.observation.workload import LocalVolume
 from wdrip.planning.workloads.consent import describe_deleted, describe_hold, may_destroy
 
 
@@ -18,9 +19,9 @@ class MachineHeldError(PermanentError):
     """The machine has, or may have, local volumes, and no user has consented to their loss."""
 
 
-def list_local_claims(api: ClusterApi, node: str, mounted_before: Iterable[str]) -> set[str]:
+def list_local_claims(api: ClusterApi, node: str, remembered: Sequence[LocalVolume]) -> set[str]:
     """Return the claims (`namespace/name`) of the Node's local volumes, or raise MachineHeldError."""
-    data = read_node_data(api, node, mounted_before)
+    data = read_node_data(api, node, remembered)
     if data.unknown:
         raise MachineHeldError(f"its volumes cannot be read: {data.unknown}")
     return {volume.claim for volume in data.volumes if volume.claim}

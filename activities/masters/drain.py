@@ -22,7 +22,7 @@ from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.errors import PermanentError
 from wdrip.models.api.node_pool import DrainPolicy
 from wdrip.models.observation.cluster import MachineState
-from wdrip.models.observation.workload import Workload
+from wdrip.models.observation.workload import LocalVolume, Workload
 from wdrip.models.reconcile.decision import Target
 from wdrip.planning.masters.rollout import count_required_ready, describe_blocked, plan_master_evictions
 from wdrip.planning.pools.drain import DrainOutcome
@@ -39,7 +39,7 @@ def drain_working_master(
     machine: MachineState,
     target: Target,
     policy: DrainPolicy,
-    mounts: Mapping[str, Sequence[str]],
+    mounts: Mapping[str, Sequence[LocalVolume]],
 ) -> None:
     """Evict the master's pods, and wait until their workloads have as many Ready pods as before.
 

@@ -1,15 +1,19 @@
 """Holding the machine of a former master for its local volumes, and deleting it once it is released."""
 
+from collections.abc import Sequence
+
 from activities.delete.teardown import delete_instances
-from activities.machine.local_data import read_node_data
+from activities.machine.local_data import read_node_data, recall_mounts
 from activities.machine.lookup import cluster_tags
 from activities.observation.node_data import with_data
+from activities.support.clients import Clients
 from wdrip import names
 from wdrip.clients.ecs import EcsClient
 from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.errors import PermanentError
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import MachineState, RetiredMachine
+from wdrip.models.observation.workload import LocalVolume
 from wdrip.planning.facts.subscriptions import why_subscription_holds
 from wdrip.planning.masters.held import NODE_LOST, find_held_data, make_hold_tag, why_still_held
 from wdrip.planning.workloads.consent import describe_deleted
@@ -29,16 +33,22 @@ def hold_master(ecs: EcsClient, api: ClusterApi, machine: MachineState, held_for
 
 
 def hold_if_needed(
-    ecs: EcsClient, api: ClusterApi, machine: RetiredMachine, *, user_requested: bool = True
+    ecs: EcsClient,
+    api: ClusterApi,
+    machine: RetiredMachine,
+    remembered: Sequence[LocalVolume] = (),
+    *,
+    user_requested: bool = True,
 ) -> RetiredMachine:
     """Read a retired machine's Node and volumes, and tag the machine as held if it must not be deleted.
 
     A held machine is out of service, but is kept for its local data or its subscription.
+    remembered: its entry in `recall_mounts`.
     Returns the updated machine. Raises the client's errors.
     """
     if not machine.node_name:
         raise PermanentError(f"ECS shows no address of {machine.instance_id}, so its volumes are unknown")
-    current = with_data(api, machine).model_copy(update={"node": api.node(machine.node_name)})
+    current = with_data(api, machine, remembered).model_copy(update={"node": api.node(machine.node_name)})
     if not current.has_node and not user_requested:
         current = current.model_copy(update={"hold": NODE_LOST})
     if why_still_held(current):
@@ -48,9 +58,10 @@ def hold_if_needed(
     return current
 
 
-def release(ecs: EcsClient, api: ClusterApi, record: ClusterRecord, machine: RetiredMachine) -> str:
+def release(clients: Clients, record: ClusterRecord, api: ClusterApi, machine: RetiredMachine) -> str:
     """Delete a held machine, unless a fresh check says to keep holding it. Return a note for the history."""
-    current = hold_if_needed(ecs, api, machine)
+    ecs = clients.ecs(record.provider)
+    current = hold_if_needed(ecs, api, machine, recall_mounts(clients, record.key).get(machine.node_name, ()))
     if why := why_still_held(current, record.name):
         return why
     delete_retired(ecs, record, (machine.instance_id,))

@@ -35,6 +35,7 @@ from wdrip.models.api.node_pool import DrainPolicy
 from wdrip.models.base.text import truncate
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import ClusterObservation, MachineState, NodePoolState
+from wdrip.models.observation.workload import LocalVolume
 from wdrip.models.reconcile.decision import Act, Launch, Target
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.step_kind import StepKind
@@ -115,7 +116,7 @@ def _find_end(ecs: EcsClient, instance_id: str) -> datetime | None:
 
 
 def _drain_node(
-    api: ClusterApi, ecs: EcsClient, machine: MachineState, mounts: Mapping[str, Sequence[str]]
+    api: ClusterApi, ecs: EcsClient, machine: MachineState, mounts: Mapping[str, Sequence[LocalVolume]]
 ) -> str:
     """Drain the machine's Node, and return which pods and volumes are lost with it."""
     node = api.node(machine.node_name)

@@ -11,6 +11,7 @@ from functools import cache, partial
 from time import monotonic
 
 from activities.machine.lookup import machines_in_service
+from activities.observation.prices import read_billed_disks
 from activities.store.index import read_stored_objects
 from activities.store.memory import read_memory
 from activities.support.clients import Clients
@@ -123,19 +124,5 @@ def _read_disks(
     # The last machine of each group becomes its sample, so a running one is preferred.
     running_last = sorted(machines, key=lambda machine: machine.status == "Running")
     samples = {(machine.node_pool, machine.spec): machine.instance_id for machine in running_last}
-    disks = dict(zip(samples, threads.map(partial(_read_machine_disks, ecs), samples.values()), strict=True))
+    disks = dict(zip(samples, threads.map(partial(read_billed_disks, ecs), samples.values()), strict=True))
     return {machine.instance_id: disks[machine.node_pool, machine.spec] for machine in machines}
-
-
-def _read_machine_disks(ecs: EcsClient, instance_id: str) -> tuple[BilledDisk, ...]:
-    """Return the machine's system disk, followed by its data disks."""
-    system_disks, data_disks = list[BilledDisk](), list[BilledDisk]()
-    for disk in ecs.own_disks(instance_id):
-        billed = BilledDisk.of(disk.category, disk.gigabytes, disk.performance_level)
-        if disk.use:
-            data_disks.append(billed)
-        else:
-            system_disks.append(billed)
-    if not system_disks:
-        raise TemporaryError(f"ECS lists no system disk of {instance_id}")
-    return (*sorted(system_disks), *sorted(data_disks))

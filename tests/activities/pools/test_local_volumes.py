@@ -310,6 +310,7 @@ def test_volume_without_local_data_holds_no_machine(cluster, kind):
 
 def test_idle_cluster_reads_neither_volumes_nor_pods(cluster, monkeypatch):
     cluster.add_database(cluster.start(2)[0])
+    cluster.run(1)
     monkeypatch.setattr(cluster.api, "list_volumes", lambda: pytest.fail("it lists the volumes"))
     cluster.api.pods_read.clear()
     assert (cluster.run(2), cluster.api.pods_read) == (Settled(), [])

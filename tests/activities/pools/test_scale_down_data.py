@@ -155,7 +155,7 @@ def test_held_machine_of_an_emptied_pool_delays_no_upgrade(cluster, empty):
     assert (cluster.stage().done, cluster.nodes() & set(cluster.old)) == (True, {database})
 
 
-@pytest.mark.parametrize(("source", "key"), [(LOCAL, HOSTNAME)])
+@pytest.mark.parametrize(("source", "key"), [(LOCAL, HOSTNAME), ({"hostPath": {"path": "/data"}}, "")])
 def test_deleted_node_is_replaced_at_once_and_its_machine_is_held_until_it_has_the_tag(cluster, source, key):
     database, other = cluster.start(2)
     cluster.add_database(database, source, key)
@@ -170,6 +170,32 @@ def test_deleted_node_is_replaced_at_once_and_its_machine_is_held_until_it_has_t
     tag(cluster, database)
     assert (cluster.run(1), instance_of(database) in cluster.machines()) == (Settled(), False)
     assert "pv-data-db" in cluster.details()
+
+
+def test_deleted_node_stays_held_when_its_volume_is_deleted_so_that_the_pod_can_start_elsewhere(cluster):
+    database, _ = cluster.start(2)
+    cluster.add_database(database)
+    cluster.run(1)
+    cluster.api.delete_node(database)
+    cluster.run(3)
+    cluster.api.volumes, cluster.api.claims = [], []
+    assert cluster.run(90).subject == instance_of(database)
+
+
+@pytest.mark.parametrize(
+    "request_removal",
+    [lambda cluster: cluster.apply(0), delete_pool, lambda one: one.api.delete_node(one.old[0])],
+)
+def test_host_path_of_a_pod_holds_its_machine_like_a_volume(cluster, request_removal):
+    [node] = cluster.start(1)
+    cluster.deploy("db", [node], volumes=[{"name": "data", "hostPath": {"path": "/srv/db"}}])
+    cluster.pods_of("db")[0]["spec"]["containers"][0]["volumeMounts"] = [{"name": "data", "mountPath": "/db"}]
+    cluster.run(1)
+    request_removal(cluster)
+    assert "hostPath /srv/db" in cluster.run(10).message
+    tag(cluster, node)
+    cluster.run(1)
+    assert (instance_of(node) in cluster.machines(), "/srv/db" in cluster.details()) == (False, True)
 
 
 def test_deleted_node_without_data_goes_at_once_beside_a_database(cluster):

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from wdrip.models.base.text import abbreviate_list, singular_or_plural
+from wdrip.models.base.text import abbreviate_list
 from wdrip.models.observation.cluster import MachineState
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.etcd.consistency import describe_data_difference
@@ -58,9 +58,7 @@ def _choose_machine(plane: ControlPlane, machines: Iterable[MachineState]) -> Ma
 def _describe_loss(plane: ControlPlane, machine: MachineState) -> str:
     data = plane.node_data(machine)
     if data.volumes:
-        claims = [volume.claim or volume.name for volume in data.volumes]
-        noun = singular_or_plural(claims, "claim", "claims")
-        return f" and deletes the local data of {noun} {abbreviate_list(claims)}"
+        return f" and deletes the local data of {abbreviate_list([one.describe() for one in data.volumes])}"
     return " and deletes any local volumes, which cannot be listed now" if data.unknown else ""
 
 

@@ -143,10 +143,13 @@ class ClusterFacts:
         if not data.volumes and machine.instance_id in self.memory.lost_volumes:
             return LOST_VOLUMES
         # A user who deletes a Node leaves its PersistentVolumes alone, unlike a restore of etcd.
-        return _NO_DATA if data == LOST_VOLUMES and self._is_only_node_missing(machine) else data
+        is_empty = data == LOST_VOLUMES and self.was_node_deleted(machine) and not self._had_data(machine)
+        return _NO_DATA if is_empty else data
 
-    def _is_only_node_missing(self, machine: MachineState) -> bool:
-        return self.was_node_deleted(machine) and machine.instance_id not in self.memory.unseen_since_recovery
+    def _had_data(self, machine: MachineState) -> bool:
+        """True if the machine was last seen with local data, or has not been seen since a recovery."""
+        is_unseen = machine.instance_id in self.memory.unseen_since_recovery
+        return is_unseen or bool(self.memory.local_data.get(machine.node_name))
 
     def was_node_deleted(self, machine: MachineState) -> bool:
         """True if a user has deleted the machine's Node, which tells wdrip to replace the machine."""

@@ -117,9 +117,9 @@ class _Search:
             return f"{name} has the annotation scale-down-disabled"
         # No machine is launched at the cost of a local volume, even with a user's consent.
         may_lose_data = self._has_surplus and has_consent(plane.nodes.get(name), self._pool.spec, machine)
-        volumes = self._locations.find_data(name, pods, plane.memory.mounted_claims.get(name, ())).volumes
+        volumes = self._locations.find_data(name, pods, plane.memory.local_data.get(name, ())).volumes
         if volumes and not may_lose_data:
-            return f"{name} has the local volume of claim {volumes[0].claim}"
+            return f"{name} has the local volume of {volumes[0].describe()}"
         return self._why_pods_are_protected(machine, pods)
 
     def _why_pods_are_protected(self, machine: MachineState, pods: Sequence[PodState]) -> str:

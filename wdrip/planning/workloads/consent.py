@@ -55,5 +55,7 @@ def describe_deleted(data: NodeData) -> str:
     """Describe the local volumes that are deleted with a machine, for the history; empty if it has none."""
     if data.unknown:
         return "its volumes could not be read, so local data may have been deleted"
-    volumes = [f"{volume.name} (claim {volume.claim})" for volume in data.volumes]
+    volumes = [
+        one.describe() if one.is_directory else f"{one.name} (claim {one.claim})" for one in data.volumes
+    ]
     return DELETED_VOLUMES + abbreviate_list(volumes) if volumes else ""

@@ -68,7 +68,7 @@ class Masters(PlannedCluster):
             self.record = finish_stage(self.record, self.now())
 
     def announce_maintenance(self) -> None:
-        when, kind = self.now() + timedelta(hours=24), "SystemMaintenance.Reboot"
+        when, kind = self.now() + timedelta(hours=24), "SystemMaintenance.Redeploy"
         event = SystemEvent(instance_id=self.masters()[0].id, type=kind, status="Scheduled", not_before=when)
         events = SystemEvents(read=self.now(), events=[event])
         self.memory = self.memory.model_copy(update={"system_events": events})

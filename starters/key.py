@@ -88,6 +88,7 @@ def show(output: str) -> None:
     from wdrip.security.encryption import load_key
     from wdrip.store.keys.index import key_reminders
     from wdrip.store.keys.master_key import require_active_key, resolve_key_index
+    from wdrip.store.keys.wrapped import list_holders
 
     _, provider, bucket = _open_bucket()
     path, index = provider.encryption_key_file, resolve_key_index(bucket)
@@ -104,14 +105,20 @@ def show(output: str) -> None:
         # Show the bucket's keys first: they tell the user which file to look for.
         problem = error
     in_bucket = {key.fingerprint: key for key in (index or KeyIndex()).keys}
+    holders = list_holders(bucket)
+    wrapped_for = {
+        fingerprint: [name for name, holder in holders.items() if fingerprint in holder.fingerprints]
+        for fingerprint in (*in_bucket, *in_file)
+    }
     rows = [
         {
             "fingerprint": fingerprint,
             "state": str(key.state) if (key := in_bucket.get(fingerprint)) else "unused",
             "inFile": fingerprint in in_file,
             "verifiedAt": f"{key.verified_at:%Y-%m-%dT%H:%M:%SZ}" if key and key.verified_at else None,
+            "wrappedFor": wrapped_for[fingerprint],
         }
-        for fingerprint in dict.fromkeys([*in_bucket, *in_file])
+        for fingerprint in wrapped_for
     ]
     reminders = key_reminders(bucket)
     if output in TABLES:
@@ -121,11 +128,12 @@ def show(output: str) -> None:
                 f"{row['state']}",
                 "yes" if row["inFile"] else "no",
                 f"{row['verifiedAt'] or 'never'}",
+                ",".join(wrapped_for[f"{row['fingerprint']}"]) or "-",
             )
             for row in rows
         ]
         print(f"key file: {path}\nbucket:   {bucket.name}")
-        print(table(("FINGERPRINT", "STATE", "IN-FILE", "COPY-VERIFIED"), cells, output))
+        print(table(("FINGERPRINT", "STATE", "IN-FILE", "COPY-VERIFIED", "WRAPPED-FOR"), cells, output))
         for reminder in reminders:
             log(f"warning: {reminder}")
     else:

@@ -13,8 +13,8 @@ from wdrip.errors import PermanentError
 from wdrip.security.access import new_token
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.encryption import decrypt_object, encrypt_object, load_key
-from wdrip.store.keys.master_key import ensure_key
 from wdrip.store.keys.secrets_lock import lock_secrets
+from wdrip.store.keys.wrapped import ensure_copied_key
 
 
 class Secrets(ActivityGroup):
@@ -43,7 +43,7 @@ class Secrets(ActivityGroup):
         setups = read_uploaded_setups(self._clients, task.record.provider, task.setup_reference)
         bundle = replace(bundle, packages=hashes_to_pin(self._clients, task.record), setups=setups)
         with lock_secrets(bucket, task.record.name, "create"):
-            bucket.put(key, encrypt_object(bundle.to_bytes(), ensure_key(provider, bucket), key))
+            bucket.put(key, encrypt_object(bundle.to_bytes(), ensure_copied_key(provider, bucket), key))
         if task.token_reference:
             bucket.delete(task.token_reference)
 

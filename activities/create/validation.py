@@ -19,6 +19,7 @@ from wdrip.models.config.provider import Provider
 from wdrip.nodes.kubeadm import init_config
 from wdrip.nodes.launcher import launch
 from wdrip.nodes.recovery_operations import prepare_restored
+from wdrip.store.keys.wrapped import ensure_copied_key
 from wdrip.store.second_copies import require_second_bucket
 
 UNREACHABLE_TIMEOUT = timedelta(seconds=5)
@@ -33,7 +34,8 @@ class Validation(ActivityGroup):
     def validate_cluster(self, request: CreateRequest) -> ValidationResult:
         """Check the credentials and the bucket, and run `CREATE_CHECKS`.
 
-        Creates a private bucket if there is none. Raises InvalidInput.
+        Creates a private bucket, the encryption key and its wrapped copy if they are missing.
+        Raises InvalidInput.
         """
         try:
             return self._validate(request)
@@ -54,6 +56,7 @@ class Validation(ActivityGroup):
         choice = candidate.software
         require_second_bucket(provider, config.backup)
         require_command_fits(config, choice.package.versions.kubernetes)
+        ensure_copied_key(provider, candidate.bucket)
         return ValidationResult(
             asked=choice.asked,
             actual=choice.actual,

@@ -17,7 +17,7 @@ from starters.client.health import Facts, build_status
 from starters.client.last_seen import read_memory
 from starters.client.management import connect_or_explain, describe_other_owner, observe_management
 from starters.client.session import list_records, open_bucket, require_record
-from starters.client.status_models import ClusterStatus
+from starters.client.status_models import ClusterHealth, ClusterStatus
 from wdrip import names
 from wdrip.clients.temporal.workflow_service import Service, query_in_full, query_workflow
 from wdrip.errors import PermanentError, WdripError
@@ -26,7 +26,7 @@ from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.backup.index import BackupIndex
 from wdrip.models.base.stored import read_stored
 from wdrip.models.cluster.progress import Progress
-from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.cluster.record import ClusterRecord, Phase
 from wdrip.models.config.provider import Provider, WdripConfig
 from wdrip.models.recovery.plan import OfferResponse
 
@@ -122,16 +122,22 @@ async def _read_statuses(
     context: str,
 ) -> list[ClusterStatus]:
     from wdrip.store.keys.index import key_reminders
+    from wdrip.store.keys.wrapped import find_single_copy
 
-    management, facts, reminders = await asyncio.gather(
+    management, facts, reminders, single_copy = await asyncio.gather(
         observe_management(client, records, partial(describe_other_owner, config, bucket)),
         asyncio.gather(*(_read_facts(client, bucket, record) for record in records)),
         asyncio.to_thread(key_reminders, bucket),
+        asyncio.to_thread(find_single_copy, bucket),
     )
     now = datetime.now(UTC)
     statuses = [build_status(cluster, management.get(cluster.record.name), context, now) for cluster in facts]
     pairs = zip(statuses, facts, strict=True)
     await asyncio.gather(*(asyncio.to_thread(_add_recording, bucket, *pair) for pair in pairs))
+    for status in statuses:
+        if single_copy and status.phase is Phase.RUNNING:
+            status.health = ClusterHealth.UNHEALTHY
+            status.reasons.append(single_copy)
     return [status.model_copy(update={"reminders": reminders}) for status in statuses]
 
 

@@ -3,7 +3,7 @@
 import os
 import sys
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from importlib import import_module
 from importlib.abc import MetaPathFinder
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 from starters.runtime.logging import log, log_verbose
 from starters.runtime.run import chosen_context
 from wdrip import names
-from wdrip.errors import InvalidInput
+from wdrip.errors import InvalidInput, WdripError
 from wdrip.models.base.stored import NotUnderstoodError, read_stored
 from wdrip.models.cluster.record import ClusterRecord, Phase
 from wdrip.models.cluster.reference import ClusterContext, ClusterRef
@@ -84,13 +84,23 @@ def current_up_command() -> str:
 
 
 def open_bucket(provider: Provider) -> "Bucket":
-    """Return the provider's bucket. Raises InvalidInput or PermanentError when it cannot be used."""
+    """Return the provider's bucket, and restore a missing key file from it if possible.
+
+    Raises InvalidInput or PermanentError when the bucket cannot be used.
+    """
     from wdrip.clients.oss import Bucket
 
     # Half of oss2's import time goes to client-side encryption, which wdrip does not use.
     with _lazy_imports("Crypto", "aliyunsdkcore", "aliyunsdkkms"):
         import_module("oss2")
-    return Bucket(provider)
+    bucket = Bucket(provider)
+    if not os.path.lexists(provider.encryption_key_file):
+        from wdrip.store.keys.restore import restore_key_file
+
+        # Many commands need no key, and each reports a bucket that it cannot read.
+        with suppress(WdripError):
+            restore_key_file(provider, bucket, lambda: WdripConfig.load(os.environ, chosen_context()), log)
+    return bucket
 
 
 def find_record(bucket: "Bucket", cluster: str) -> ClusterRecord | None:

@@ -89,6 +89,10 @@ def test_a_cluster_lives_in_an_existing_vpc_under_the_least_policy(
     document = yaml.safe_load(config.read_text())
     document["iaas"].update(vpc.iaas, image=RECOMMENDED)
     config.write_text(yaml.safe_dump(document))
+    # A role has no secret with which to wrap the key.
+    assert "only temporary credentials" in stack.wdrip("create", "--config", str(config), fails=2).err
+    for command in ("export", "verify"):
+        stack.wdrip("key", command, str(tmp_path / "saved.key"))
     stack.wdrip("create", "--wait", "--config", str(config))
     stack.wdrip("get", "-r", "kubeconfig", "-n", NAME, "-w", str(tmp_path / "kubeconfig"))
     cluster = LiveCluster(stack, tmp_path / "kubeconfig", NAME)

@@ -94,6 +94,10 @@ class MemoryBucket:
         self.objects.pop(key, None)
         self.deleted.append(key)
 
+    def erase(self, key: str) -> None:
+        self._require_changeable(key)
+        self.objects.pop(key, None)
+
     def head(self, key: str) -> ObjectInfo | None:
         content = self.objects.get(key)
         if content is None:

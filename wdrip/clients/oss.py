@@ -179,6 +179,20 @@ class Bucket:
         with suppress(NotFoundError), self._calling(f"delete {self._url(key)}"):
             self._oss.delete_object(key)
 
+    def erase(self, key: str) -> None:
+        """Delete an object with all of its versions. Raises ImmutableError under a retention policy."""
+        if not self.settings().versioning:
+            self.delete(key)
+            return
+        with self._calling(f"delete the versions of {self._url(key)}"):
+            while True:
+                page = self._oss.list_object_versions(prefix=key)
+                versions = [entry for entry in (*page.versions, *page.delete_marker) if entry.key == key]
+                for version in versions:
+                    self._oss.delete_object(key, params={"versionId": version.versionid})
+                if not (versions and page.is_truncated):
+                    return
+
     def list(self, prefix: str) -> Iterator[ObjectInfo]:
         """List the objects whose key starts with `prefix`, in order. Empty if there is no bucket."""
         return self._list(prefix, "", MAX_KEYS)

@@ -1,6 +1,7 @@
 """What a bucket records about its encryption keys: only fingerprints, never a key."""
 
 from collections.abc import Collection, Iterable
+from dataclasses import dataclass
 from datetime import datetime
 from typing import Self
 
@@ -60,6 +61,11 @@ class KeyIndex(Stored):
         return self.fingerprints(KeyState.ACTIVE, KeyState.PENDING)
 
     @property
+    def verified(self) -> list[str]:
+        """Fingerprints of the keys that were found in a saved copy."""
+        return [key.fingerprint for key in self.keys if key.verified_at]
+
+    @property
     def rotating_to(self) -> str:
         """Fingerprint of the new key of an unfinished rotation; empty if there is none."""
         # The new key is pending at first, and already active while the objects are re-encrypted.
@@ -86,6 +92,15 @@ class KeyIndex(Stored):
             for key in self.keys
         ]
         return self.model_copy(update={"keys": tuple(keys)})
+
+
+@dataclass(frozen=True)
+class KeyHolder:
+    """What a listing of `wdrip/keys/wrapped/` shows about one access key."""
+
+    fingerprints: frozenset[str]
+    """The keys that are wrapped with it."""
+    last_write: datetime
 
 
 class WorkerKeys(Stored):

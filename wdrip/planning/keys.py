@@ -1,8 +1,38 @@
 """Decisions about encryption keys: whether a copy must be saved, and which workers a rotation waits for."""
 
 from collections.abc import Collection, Iterable
+from datetime import timedelta
 
-from wdrip.models.keys import KeyIndex, WorkerKeys
+from wdrip.models.keys import KeyHolder, KeyIndex, WorkerKeys
+
+SAVE_A_COPY = (
+    "run `wdrip key export FILE`, store FILE on another machine, and check it with `wdrip key verify FILE`"
+)
+
+_IN_USE_WITHIN = timedelta(minutes=5)
+"""While there are several holders, each one that a worker uses is written to once a minute."""
+
+
+def list_single_copies(
+    fingerprints: Iterable[str], index: KeyIndex, holders: Collection[KeyHolder]
+) -> list[str]:
+    """Return those of the keys that have neither a verified copy nor a wrapped one.
+
+    A copy for an access key that workers have stopped using does not count: that key may no longer exist.
+    """
+    copied = set(index.verified)
+    for holder in holders:
+        if all(other.last_write - holder.last_write <= _IN_USE_WITHIN for other in holders):
+            copied |= holder.fingerprints
+    return [fingerprint for fingerprint in fingerprints if fingerprint not in copied]
+
+
+def describe_single_copy(fingerprints: Iterable[str], bucket: str) -> str:
+    """Say that these keys exist only in the key file, and what to do."""
+    return (
+        f"the key file is the only known copy of encryption key {' and '.join(fingerprints)} of bucket "
+        f"{bucket}, and no cluster can be recovered without it; {SAVE_A_COPY}"
+    )
 
 
 def reminders(index: KeyIndex | None, bucket: str) -> list[str]:
@@ -19,8 +49,7 @@ def reminders(index: KeyIndex | None, bucket: str) -> list[str]:
         new = "new " if was_rotated else ""
         messages.append(
             f"no saved copy of the {new}encryption key of bucket {bucket} has been verified, and without the "
-            "key no cluster can be recovered; run `wdrip key export FILE`, store FILE on another machine, "
-            "and check it with `wdrip key verify FILE`"
+            f"key no cluster can be recovered; {SAVE_A_COPY}"
         )
     return messages
 

@@ -1,7 +1,7 @@
 """Envelope encryption of the secrets that are stored in a bucket (the `.sealed` objects).
 
 A random data key encrypts the content (AES-256-GCM), and the master key encrypts the data key. The master key
-is a local file of the user or the worker, and is never stored in the bucket.
+is a local file of the user or the worker, and the bucket holds it only wrapped (`key_wrapping`).
 """
 
 import base64
@@ -22,6 +22,9 @@ _VERSION = 1
 # 96 bits, the size that AES-GCM is specified for; random, since every key encrypts only one object.
 _NONCE_BYTES = 12
 
+_in_memory = dict[Path, MasterKey]()
+"""Restored keys, by the path of the key file that could not be written."""
+
 
 def load_key(provider: Provider) -> MasterKey:
     """Load the provider's keys for decryption. To encrypt, use `load_active_key` instead.
@@ -29,7 +32,23 @@ def load_key(provider: Provider) -> MasterKey:
     Raises InvalidInput if the file is missing, unreadable or damaged. A missing file is not generated here,
     since a new key would decrypt nothing.
     """
-    return read_keys(provider.encryption_key_file)
+    path = provider.encryption_key_file
+    return _in_memory[path] if path in _in_memory and is_missing(path) else read_keys(path)
+
+
+def lacks_keys(provider: Provider) -> bool:
+    """True if the provider's key file is missing, and this process does not hold its keys in memory."""
+    return is_missing(provider.encryption_key_file) and provider.encryption_key_file not in _in_memory
+
+
+def hold_in_memory(path: Path, keys: MasterKey) -> bool:
+    """Use these keys while the file is missing, besides those that are held already. True the first time."""
+    before = _in_memory.get(path)
+    first, *others = dict.fromkeys(
+        (keys.key, *keys.others, *((before.key, *before.others) if before else ()))
+    )
+    _in_memory[path] = MasterKey(first, tuple(others))
+    return before is None
 
 
 def read_key_id(encrypted: bytes) -> str:
@@ -101,7 +120,12 @@ def _decrypt(key: bytes, encrypted: bytes, associated: bytes) -> bytes:
 
 
 def generate_key_file(path: Path) -> bool:
-    """Generate the key file (mode 0600) unless it exists; True if this call did. Of two concurrent callers
+    """Write a key file with a new key, like `write_key_file`."""
+    return write_key_file(path, MasterKey.generate())
+
+
+def write_key_file(path: Path, keys: MasterKey) -> bool:
+    """Write the key file (mode 0600) unless it exists; True if this call did. Of two concurrent callers
     one wins. Raises InvalidInput when it cannot be written, or the path is not the one that was meant."""
     if not is_missing(path):
         return False
@@ -109,7 +133,7 @@ def generate_key_file(path: Path) -> bool:
         raise InvalidInput(FIELD, f"no key is created at {path}: it {cause[0]}", cause[1])
     try:
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        return create_file(path, MasterKey.generate())
+        return create_file(path, keys)
     except OSError as error:
         remedy = "run `wdrip key create` where the path is writable, or name another path"
         raise InvalidInput(FIELD, f"{path} cannot be written ({error.strerror})", remedy) from error

@@ -126,7 +126,10 @@ def is_missing(path: Path) -> bool:
 def missing_file_error(path: Path, detail: str = "", field: str = FIELD) -> InvalidInput:
     """Return the error for a missing key file. For the configured file (`FIELD`), the remedy is to restore
     it, followed by `detail`. Any other `field` names a saved copy of that file."""
-    remedy = f"restore it from a copy, such as the worker's key file: {LOSS}{detail}"
+    remedy = (
+        "restore it from a copy, such as the worker's key file, or use the worker's access key, with which "
+        f"wdrip restores it from the bucket: {LOSS}{detail}"
+    )
     return InvalidInput(field, f"{path} is missing", remedy if field == FIELD else "name the saved copy")
 
 

@@ -24,7 +24,7 @@ from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.provider import Provider
 from wdrip.planning.backup.health import find_public_access
 from wdrip.planning.create import availability
-from wdrip.security.key_file import is_missing
+from wdrip.security.encryption import lacks_keys
 from wdrip.store.keys.index import key_reminders
 from wdrip.store.keys.master_key import require_bucket_without_key, require_key
 from wdrip.store.second_copies import second_bucket
@@ -234,7 +234,7 @@ _BOOTSTRAP = "as does `wdrip bootstrap --config FILE` before it creates a cluste
 
 def check_key(provider: Provider, bucket: Bucket) -> Finding:
     path = provider.encryption_key_file
-    if is_missing(path):
+    if lacks_keys(provider):
         require_bucket_without_key(path, bucket)
         return Finding.passed(
             "there is no encryption key yet", [f"`wdrip key create` makes it, {_BOOTSTRAP}"]

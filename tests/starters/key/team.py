@@ -3,7 +3,7 @@
 import os
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from functools import cached_property
 from pathlib import Path
 from uuid import uuid4
@@ -17,6 +17,7 @@ from tests.localcloud.running import RunningCloud
 from tests.wdrip.backup_entries import entry
 from tests.world.examples import example_config
 from wdrip import names
+from wdrip.clients.credentials.policy import least_policy
 from wdrip.clients.oss import Bucket
 from wdrip.models.backup.index import SecondCopy
 from wdrip.models.cluster.record import ClusterRecord, Phase, Versions
@@ -24,6 +25,7 @@ from wdrip.models.config.provider import Provider, WdripConfig
 from wdrip.security.encryption import decrypt_object, encrypt_object, generate_key_file, read_key_id
 from wdrip.security.key_file import MasterKey, read_keys
 from wdrip.store.backups import BackupStore
+from wdrip.store.keys.worker_check import KeyWatch
 from wdrip.store.second_copies import second_bucket
 
 ROOT = Path(__file__).parents[3]
@@ -31,6 +33,21 @@ DATE = "20260101-0000"
 REGION = "cn-hangzhou"
 
 State = tuple[dict[tuple[str, str], bytes], dict[str, bytes]]
+
+
+class KeyChecks:
+    """The key checks of one worker, without the pauses between them."""
+
+    def __init__(self, environment: dict[str, str]) -> None:
+        self._watch = KeyWatch(environment, f"{uuid4().hex}@test")
+        self._environment = environment
+
+    def run(self, times: int = 1) -> None:
+        for _ in range(times):
+            config = WdripConfig.load(self._environment)
+            required, optional = self._watch._providers(config)
+            for provider in (*required, *optional):
+                self._watch._check(config, provider)
 
 
 @dataclass
@@ -81,6 +98,11 @@ class Team:
     def _storage(self) -> ObjectStorage:
         return ObjectStorage(self.cloud.context)
 
+    def fill_and_wrap(self) -> "Team":
+        """Like `fill`, after a worker has started once."""
+        self.fill().check_keys()
+        return self
+
     def fill(self) -> "Team":
         """Cluster `prod` during a recovery, with a copied backup; a backup of the deleted `gone`."""
         generate_key_file(self.key_file)
@@ -91,6 +113,44 @@ class Team:
         self.bucket.put(names.previous_secrets_key("prod", "a1"), self.encrypt("prod", b"former"))
         self.add_backup("gone")
         return self
+
+    def check_keys(self, **environment: str) -> "KeyChecks":
+        """Start the key checks of a worker on this machine, and run the first."""
+        checks = KeyChecks({"WDRIP_CONFIG": str(self.config), **environment})
+        checks.run()
+        return checks
+
+    def configure(self, **values: object) -> None:
+        """Change values of the first provider in the configuration file."""
+        document = yaml.safe_load(self.config.read_text(encoding="utf-8"))
+        document["providers"][0]["provider"]["value"].update(values)
+        self.config.write_text(yaml.safe_dump(document), encoding="utf-8")
+        for cached in ("provider", "bucket", "copies"):
+            vars(self).pop(cached, None)
+
+    def add_provider(self, name: str, **values: object) -> None:
+        """Add a provider that differs from the first one in these values, and a context of the same name."""
+        document = yaml.safe_load(self.config.read_text(encoding="utf-8"))
+        value = document["providers"][0]["provider"]["value"] | values
+        document["providers"].append({"name": name, "provider": {"name": "alibaba", "value": value}})
+        document["contexts"].append({"name": name, "context": {"provider-key": name}})
+        self.config.write_text(yaml.safe_dump(document), encoding="utf-8")
+
+    def new_access_key(self, *actions: str) -> dict[str, str]:
+        """Issue a permanent access key, and return it as a provider's values. Default: the least policy."""
+        statement = {"Effect": "Allow", "Action": list(actions), "Resource": "*"}
+        policy = {"Version": "1", "Statement": [statement]} if actions else least_policy([self.bucket_name])
+        issued = self.cloud.context.accounts.issue("user/other", policy, datetime.now(UTC))
+        return {"accessKeyId": issued.access_key_id, "accessKeySecret": issued.access_key_secret}
+
+    def use_temporary_credentials(self) -> None:
+        policy, now = least_policy([self.bucket_name]), datetime.now(UTC)
+        issued = self.cloud.context.accounts.issue("assumed-role/wdrip/test", policy, now, timedelta(hours=1))
+        self.configure(
+            accessKeyId=issued.access_key_id,
+            accessKeySecret=issued.access_key_secret,
+            securityToken=issued.security_token,
+        )
 
     def encrypt(self, cluster: str, content: bytes, key: MasterKey | None = None) -> bytes:
         return encrypt_object(content, key or self.keys, names.secrets_key(cluster))

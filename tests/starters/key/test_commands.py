@@ -138,8 +138,14 @@ def test_show_compares_file_and_bucket_and_writes_nothing(team: Team, capsys):
     before = team.state()
     assert key.main(["show", "-o", "json"]) == 0
     assert json.loads(capsys.readouterr().out)["keys"] == [
-        {"fingerprint": team.keys.id, "state": "active", "inFile": True, "verifiedAt": None},
-        {"fingerprint": OTHER.id, "state": "unused", "inFile": True, "verifiedAt": None},
+        {
+            "fingerprint": team.keys.id,
+            "state": "active",
+            "inFile": True,
+            "verifiedAt": None,
+            "wrappedFor": [],
+        },
+        {"fingerprint": OTHER.id, "state": "unused", "inFile": True, "verifiedAt": None, "wrappedFor": []},
     ]
     assert team.state() == before
 
@@ -148,7 +154,7 @@ def test_show_names_the_needed_key_when_the_file_is_missing(team: Team, capsys):
     needed = team.fill().keys.id
     team.key_file.unlink()
     assert key.main(["show"]) == 2
-    assert capsys.readouterr().out.splitlines()[-1].split() == [needed, "active", "no", "never"]
+    assert capsys.readouterr().out.splitlines()[-1].split() == [needed, "active", "no", "never", "-"]
 
 
 def test_export_writes_a_private_key_file_and_overwrites_nothing(team: Team, capsys):
@@ -249,7 +255,7 @@ def test_verify_decrypts_and_names_what_is_damaged_or_missing(team: Team, capsys
 
 
 def test_status_reminds_and_has_the_same_exit_code(team: Team, capsys):
-    saved = export_key(team.fill())
+    saved = export_key(team.fill_and_wrap())
     code = status.main(["prod"])
     assert "wdrip key verify FILE" in " ".join("".join(capsys.readouterr()).split())
     assert key.main(["verify", str(saved)]) == 0

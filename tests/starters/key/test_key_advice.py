@@ -110,7 +110,7 @@ def test_the_advice_to_replace_a_lost_key_names_the_signatures_that_are_lost(tea
 
 
 def test_a_key_that_is_in_use_is_rotated_instead_of_replaced(team: Team, capsys):
-    old, secrets = team.fill().keys.id, team.secrets()
+    old, secrets = team.fill_and_wrap().keys.id, team.secrets()
     assert main(["key", "create", "--replace"]) == 2
     follow(capsys, "key rotate")
     assert team.fingerprints() == {team.keys.id} != {old}
@@ -120,7 +120,7 @@ def test_a_key_that_is_in_use_is_rotated_instead_of_replaced(team: Team, capsys)
 
 @pytest.mark.parametrize("advised_by", ["rotate", "show"])
 def test_a_rotation_that_only_added_its_key_is_finished_as_advised(team: Team, capsys, advised_by):
-    old, secrets = team.fill().keys, team.secrets()
+    old, secrets = team.fill_and_wrap().keys, team.secrets()
     worker, of_another_bucket = team.another_machine(), MasterKey.generate()
     worker.key_file.write_text(old.with_key(of_another_bucket).text(), encoding="ascii")
     assert main(["key", "rotate", "--add-only"]) == 0
@@ -138,7 +138,7 @@ def test_a_rotation_that_only_added_its_key_is_finished_as_advised(team: Team, c
 
 def test_a_key_that_another_installation_uses_is_rotated_as_advised(team: Team, capsys):
     owner = Owner(epoch=1, installation="default at other.test:7233", run="r", since=datetime.now(UTC))
-    write_owner(team.fill().bucket, "uid-prod", owner)
+    write_owner(team.fill_and_wrap().bucket, "uid-prod", owner)
     old, secrets, worker = team.keys.id, team.secrets(), team.another_machine()
     shutil.copy(team.key_file, worker.key_file)
     assert main(["key", "rotate"]) == 2
@@ -152,7 +152,7 @@ def test_a_key_that_another_installation_uses_is_rotated_as_advised(team: Team, 
 
 def test_advice_for_another_context_leaves_the_current_contexts_key_unchanged(team: Team, capsys):
     staging = f"{team.bucket_name}-staging"
-    before = team.fill().objects()
+    before = team.fill_and_wrap().objects()
     add_staging(team.config, staging)
     assert main(["key", "rotate", "--context", "staging"]) == 2
     follow(capsys, "--context staging key create")

@@ -44,7 +44,7 @@ def make_rotation(team):
 
 
 def test_everything_is_reencrypted_with_the_new_key_and_has_the_same_content(team: Team, capsys):
-    old, secrets, saved = team.fill().keys, team.secrets(), team.home / "saved.key"
+    old, secrets, saved = team.fill_and_wrap().keys, team.secrets(), team.home / "saved.key"
     assert key.main(["export", str(saved)]) == key.main(["verify", str(saved)]) == 0
 
     assert key.main(["rotate"]) == 0
@@ -64,7 +64,7 @@ def test_everything_is_reencrypted_with_the_new_key_and_has_the_same_content(tea
 
 
 def test_backups_from_before_a_rotation_stay_usable_with_the_new_key_alone(team: Team):
-    team.fill()
+    team.fill_and_wrap()
     assert key.main(["rotate"]) == 0
     team.key_file.write_text(MasterKey(team.keys.key).text(), encoding="ascii")
     assert BackupStore(team.bucket, "prod").entry(DATE).key_id in usable_fingerprints(
@@ -73,7 +73,7 @@ def test_backups_from_before_a_rotation_stay_usable_with_the_new_key_alone(team:
 
 
 def test_setup_logs_stay_readable_with_the_new_key_alone(team: Team):
-    old, now = team.fill().keys, datetime.now(UTC)
+    old, now = team.fill_and_wrap().keys, datetime.now(UTC)
     folders = [names.logs_folder(cluster, "uid") for cluster in ("prod", "never-created")]
     logs = [names.log_key(folder, now, "pre-kubeadm-commands", "ab12") for folder in folders]
     for log in logs:
@@ -97,7 +97,7 @@ def assert_next_rotation_finishes(team, old, secrets):
 @pytest.mark.long
 def test_rotation_interrupted_after_any_write_loses_nothing_and_the_next_finishes_it(team: Team, monkeypatch):
     """One rotation records what a kill after each write would leave; the next starts from each state."""
-    old, secrets, states = team.fill().keys.id, team.secrets(), []
+    old, secrets, states = team.fill_and_wrap().keys.id, team.secrets(), []
     with monkeypatch.context() as patch:
         killed.call_after_each_write(patch.setattr, lambda: states.append(team.state()))
         assert key.main(["rotate"]) == 0
@@ -109,7 +109,7 @@ def test_rotation_interrupted_after_any_write_loses_nothing_and_the_next_finishe
 
 
 def test_rotation_killed_by_sigkill_does_not_block_the_next(team: Team):
-    old, secrets = team.fill().keys.id, team.secrets()
+    old, secrets = team.fill_and_wrap().keys.id, team.secrets()
     with run_module(killed.__name__, "15", environment=os.environ) as rotation:
         assert rotation.wait() == -signal.SIGKILL, rotation.log
     assert read_index(team.bucket).rotating_to
@@ -121,7 +121,7 @@ def test_nothing_is_reencrypted_while_a_worker_does_not_report_its_keys(
 ):
     """As those of 0.3.0, which must still be able to read a key file that they share with the command."""
     monkeypatch.setattr(names, "TASK_QUEUE", f"wdrip-{uuid4().hex}")
-    old, encrypted = team.fill().keys, team.list_encrypted_objects()
+    old, encrypted = team.fill_and_wrap().keys, team.list_encrypted_objects()
     with backend.worker(names.TASK_QUEUE, World()):
         config = key._open_bucket()[0]
         while not key._list_workers(config):
@@ -138,7 +138,7 @@ def test_nothing_is_reencrypted_while_a_worker_does_not_report_its_keys(
 
 
 def test_without_temporal_nothing_changes(team: Team, monkeypatch, capsys):
-    before = team.fill().state()
+    before = team.fill_and_wrap().state()
     monkeypatch.setenv("TEMPORAL_NAMESPACE", "missing")
     assert key.main(["rotate"]) != 0
     assert "Temporal" in error_line(capsys.readouterr().err)
@@ -147,7 +147,7 @@ def test_without_temporal_nothing_changes(team: Team, monkeypatch, capsys):
 
 def test_another_installation_requires_a_flag(team: Team, capsys):
     owner = Owner(epoch=1, installation="default at other.test:7233", run="r", since=datetime.now(UTC))
-    write_owner(team.fill().bucket, "uid-prod", owner)
+    write_owner(team.fill_and_wrap().bucket, "uid-prod", owner)
     before = team.state()
     assert key.main(["rotate"]) == 2
     assert owner.installation in error_line(capsys.readouterr().err)
@@ -157,7 +157,7 @@ def test_another_installation_requires_a_flag(team: Team, capsys):
 
 @pytest.mark.parametrize("machine", ["the same", "another"])
 def test_second_rotation_at_the_same_time_is_refused(team: Team, capsys, machine):
-    first = team.fill()
+    first = team.fill_and_wrap()
     if machine == "another":
         first = team.another_machine()
         shutil.copy(team.key_file, first.key_file)
@@ -169,7 +169,7 @@ def test_second_rotation_at_the_same_time_is_refused(team: Team, capsys, machine
 
 
 def test_rotation_is_continued_only_with_its_key_or_withdrawn(team: Team, monkeypatch, capsys):
-    other = team.fill().another_machine()
+    other = team.fill_and_wrap().another_machine()
     shutil.copy(team.key_file, other.key_file)
     assert key.main(["rotate", "--add-only"]) == 0
     assert team.fingerprints() == {other.keys.id}
@@ -186,7 +186,7 @@ def test_rotation_is_continued_only_with_its_key_or_withdrawn(team: Team, monkey
 
 
 def test_new_key_that_is_lost_halfway_can_be_withdrawn(team: Team, capsys):
-    saved = team.fill().key_file.read_bytes()
+    saved = team.fill_and_wrap().key_file.read_bytes()
     with lock_secrets(team.bucket, "prod", "recovery"):
         assert key.main(["rotate", "--timeout", "0"]) == 1
     team.key_file.write_bytes(saved)
@@ -201,7 +201,7 @@ def test_new_key_that_is_lost_halfway_can_be_withdrawn(team: Team, capsys):
 
 
 def test_immutable_copy_is_reported_and_the_exported_file_decrypts_it(team: Team, capsys):
-    old, secrets = team.fill().keys.id, team.secrets()
+    old, secrets = team.fill_and_wrap().keys.id, team.secrets()
     team.copies._oss.complete_bucket_worm(team.copies._oss.init_bucket_worm(1).worm_id)
     assert key.main(["rotate"]) == 0
     copy = names.backup_secrets_key("prod", DATE)
@@ -216,7 +216,7 @@ def test_immutable_copy_is_reported_and_the_exported_file_decrypts_it(team: Team
 
 def test_bucket_encrypted_with_two_keys_is_rotated_to_one(team: Team, capsys):
     second = MasterKey.generate()
-    team.fill().add_cluster("stray", second)
+    team.fill_and_wrap().add_cluster("stray", second)
     assert key.main(["rotate"]) == 2
     assert "append the lines" in error_line(capsys.readouterr().err)
     team.key_file.write_text(team.keys.text() + second.text(), encoding="ascii")
@@ -225,7 +225,7 @@ def test_bucket_encrypted_with_two_keys_is_rotated_to_one(team: Team, capsys):
 
 
 def test_recovery_cannot_write_between_the_read_and_the_write_of_a_rotation(team: Team, monkeypatch):
-    team.fill()
+    team.fill_and_wrap()
     put, refused = Bucket.put, []
 
     def put_after_a_recovery(bucket, place, content):
@@ -244,7 +244,7 @@ def test_recovery_cannot_write_between_the_read_and_the_write_of_a_rotation(team
 
 
 def test_rotation_waits_for_a_recovery_and_reencrypts_other_clusters(team: Team, capsys):
-    old = team.fill().keys
+    old = team.fill_and_wrap().keys
     with lock_secrets(team.bucket, "prod", "recovery"):
         assert key.main(["rotate", "--timeout", "0"]) == 1
         team.bucket.put(names.secrets_key("prod"), team.encrypt("prod", b"adopted", old))
@@ -267,7 +267,7 @@ def test_lock_of_a_killed_rotation_expires(team: Team, monkeypatch):
 
 
 def test_backup_that_has_read_the_old_secrets_is_waited_for(team: Team, capsys):
-    old, store = team.fill().keys, BackupStore(team.bucket, "prod")
+    old, store = team.fill_and_wrap().keys, BackupStore(team.bucket, "prod")
     date, claim = store.claim("attempt", datetime.now(UTC))
     sent = UploadedSnapshot(member="m", taken_at=datetime.now(UTC), facts=entry(date), etags={})
     store.update_claim(date, claim.model_copy(update={"sent": sent}))
@@ -279,7 +279,7 @@ def test_backup_that_has_read_the_old_secrets_is_waited_for(team: Team, capsys):
 
 
 def test_backup_that_is_removed_meanwhile_does_not_come_back(team: Team, monkeypatch):
-    team.fill()
+    team.fill_and_wrap()
     put = Bucket.put
 
     def put_after_retention(bucket, place, content):

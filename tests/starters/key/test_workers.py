@@ -6,7 +6,6 @@ from collections.abc import Iterator
 from datetime import UTC, datetime
 
 import pytest
-import yaml
 from temporalio.client import Client
 from temporalio.contrib.pydantic import pydantic_data_converter
 
@@ -74,17 +73,20 @@ def test_worker_without_the_buckets_key_exits_and_registers_no_version(team: Tea
     assert team.objects() == before
 
 
-def add_provider(team, name, **values):
-    document = yaml.safe_load(team.config.read_text(encoding="utf-8"))
-    value = document["providers"][0]["provider"]["value"] | values
-    document["providers"].append({"name": name, "provider": {"name": "alibaba", "value": value}})
-    team.config.write_text(yaml.safe_dump(document), encoding="utf-8")
+def test_worker_wraps_the_key_and_one_without_a_key_file_starts_from_that_copy(team: Team):
+    with team.fill().worker() as worker:
+        worker.line_with(" ready: task queue")
+    other = team.another_machine()
+    with other.worker(WDRIP_GENERATE_KEY="0") as worker:
+        worker.line_with(f"restored the missing encryption key {other.key_file}")
+        worker.line_with(" ready: task queue")
+    assert other.keys == team.keys
 
 
 def test_worker_starts_despite_an_unknown_context_and_providers_whose_keys_it_lacks(team: Team):
     second = Team.new(team.home.with_name("second"), team.cloud, team.address).fill()
-    add_provider(team.fill(), "alibaba.second", bucketName=second.bucket_name)
-    add_provider(team, "alibaba.third", encryptionKeyFile="~no-such-user/encryption.key")
+    team.fill().add_provider("alibaba.second", bucketName=second.bucket_name)
+    team.add_provider("alibaba.third", encryptionKeyFile="~no-such-user/encryption.key")
     with team.worker(WDRIP_CONTEXT="removed") as worker:
         assert "WARNING" in worker.line_with(f"key of bucket {second.bucket_name}")
         worker.line_with(" ready: task queue")

@@ -87,6 +87,20 @@ class Source:
             return "securityToken" if self.access_key.token else "accessKeyId"
         return f"credentials.{'assumeRole' if self.credentials.assume_role else self.credentials.source}"
 
+    def permanent_key(self) -> Keys | None:
+        """Return the access key of the configuration or its profile; None if there are only tokens.
+
+        It may be one that only assumes a role. No request is sent. Raises InvalidInput.
+        """
+        if self.credentials.profile is None:
+            key = self.access_key
+        else:
+            profile = read_profile(self.credentials.profile_file, self.credentials.profile)
+            if profile["mode"] not in ("AK", "RamRoleArn"):
+                return None
+            key = Keys(str(profile.get("access_key_id", "")), str(profile.get("access_key_secret", "")))
+        return key if key.access_key_id and key.secret and not key.token else None
+
     def file_version(self) -> int:
         """Return a number that changes whenever the profile file is modified."""
         if self.credentials.profile is None:

@@ -128,8 +128,8 @@ class ProviderValue(Document):
         default=DEFAULT_KEY_FILE,
         alias="encryptionKeyFile",
         description="Key that encrypts secrets in the bucket; created with mode 0600 by `wdrip key create`, "
-        "or with the bucket's first cluster. Without it no cluster can be recovered: save a copy with "
-        "`wdrip key export FILE`.",
+        "or with the bucket's first cluster. With the worker's access key, wdrip restores a missing file "
+        "from the bucket. Also save a copy with `wdrip key export FILE`.",
     )
     version_policy: Literal["exact", "nearest"] = Field(
         default="nearest",

@@ -10,8 +10,9 @@ from wdrip.errors import InvalidInput
 from wdrip.models.base.stored import NotUnderstoodError
 from wdrip.models.config.provider import Provider
 from wdrip.models.keys import KeyIndex, KeyState
-from wdrip.security.encryption import generate_key_file, load_key, read_key_id
-from wdrip.security.key_file import FIELD, LOSS, MasterKey, is_missing, missing_file_error
+from wdrip.planning.keys import SAVE_A_COPY
+from wdrip.security.encryption import generate_key_file, lacks_keys, load_key, read_key_id
+from wdrip.security.key_file import FIELD, LOSS, MasterKey, missing_file_error
 from wdrip.store.keys.encrypted_objects import PARALLEL_READS, backup_secrets, cluster_secrets
 from wdrip.store.keys.index import read_index, update_index
 
@@ -62,16 +63,18 @@ def require_active_key(
         if fingerprint in index.active:
             return keys.select(fingerprint)
     difference = f"is encrypted with key {' or '.join(index.active)}, the file has {', '.join(keys.ids)}"
+    restore = "; with the worker's access key, wdrip restores the file if you move this one away"
+    restore = restore if field == FIELD else ""
     if set(keys.ids) & set(index.fingerprints(KeyState.RETIRED)):
         raise WrongKeyError(
             field,
             f"{source} is from before a rotation: bucket {bucket} {difference}",
-            "use the key file that `wdrip key rotate` wrote, or a copy exported after the rotation",
+            f"use the key file that `wdrip key rotate` wrote, or a copy exported after the rotation{restore}",
         )
     raise WrongKeyError(
         field,
         f"{source} is not the key of bucket {bucket}: the bucket {difference}",
-        "use this bucket's key file, either from your saved copy or from a worker",
+        f"use this bucket's key file, either from your saved copy or from a worker{restore}",
     )
 
 
@@ -101,7 +104,7 @@ def load_active_key(provider: Provider, bucket: Bucket) -> MasterKey:
 def ensure_key(provider: Provider, bucket: Bucket, notify: Callable[[str], None] = _log.warning) -> MasterKey:
     """Like `load_active_key`, but generate the key file if the bucket has no key yet, and call `notify`."""
     path = provider.encryption_key_file
-    if is_missing(path):
+    if lacks_keys(provider):
         require_bucket_without_key(path, bucket)
         if not provider.generates_key:
             raise generation_disabled_error(path)
@@ -144,10 +147,7 @@ def generation_disabled_error(path: Path) -> InvalidInput:
 
 def creation_notice(path: Path) -> str:
     """Return the warning that the user must see when a key is generated."""
-    return (
-        f"created the encryption key {path}. It is the only copy, and {LOSS}. Run `wdrip key export FILE`, "
-        "store FILE on another machine, and check it with `wdrip key verify FILE`"
-    )
+    return f"created the encryption key {path}; {LOSS}. To save a copy of your own, {SAVE_A_COPY}"
 
 
 def usable_fingerprints(provider: Provider, bucket: Bucket) -> frozenset[str]:

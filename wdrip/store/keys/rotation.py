@@ -1,7 +1,7 @@
 """Rotates the key that encrypts the secrets in a bucket.
 
 1. The new key is added to the key file, and then to the bucket's index as pending.
-2. Once every running worker reports that it has the key, the key becomes active.
+2. Once every running worker reports that it has the key, and it has a second copy, the key becomes active.
 3. Every object is re-encrypted, and the index records that the rotation is finished.
 
 Each write is atomic and no key is ever removed from the file, so the file can always decrypt every object.
@@ -24,7 +24,7 @@ from wdrip.models.base.stored import NotUnderstoodError, read_stored
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.config.provider import Provider
 from wdrip.models.keys import KeyIndex, KeyState, WorkerKeys
-from wdrip.planning.keys import describe_workers_without_key
+from wdrip.planning.keys import SAVE_A_COPY, describe_workers_without_key, list_single_copies
 from wdrip.security.encryption import decrypt_object, encrypt_object, load_key, read_key_id
 from wdrip.security.key_file import FIELD, MasterKey, lock_key_file, replace_file
 from wdrip.store.backups import BackupStore
@@ -40,6 +40,7 @@ from wdrip.store.keys.encrypted_objects import (
 from wdrip.store.keys.index import update_index
 from wdrip.store.keys.master_key import require_active_key, resolve_key_index
 from wdrip.store.keys.secrets_lock import LEASE, Lock, LockedError, rotation_lock
+from wdrip.store.keys.wrapped import CannotWrapError, list_holders, read_wrapped, store_wrapped
 
 PAUSE_SECONDS = 1.0
 
@@ -94,6 +95,7 @@ class Rotation:
         """Add a key, or resume with the pending one. Return its fingerprint and whether it is new."""
         keys, initial_index = self._require_keys()
         if initial_index.rotating_to:
+            self._extend_wrapped_copy(initial_index.rotating_to)
             return initial_index.rotating_to, False
         new_key = MasterKey.generate()
         # Write the file first: the bucket must never name a key that exists nowhere.
@@ -110,12 +112,13 @@ class Rotation:
             return latest.with_pending(new_key.id)
 
         update_index(self.bucket, with_new_key)
+        self._extend_wrapped_copy(new_key.id)
         return new_key.id, True
 
     def activate(self, fingerprint: str) -> None:
-        """Wait until every running worker has the key, then make it the active key.
+        """Wait until every running worker has the key and it has a second copy, then make it the active key.
 
-        Raises PermanentError that names the workers if the timeout expires.
+        Raises PermanentError that says what is missing if the timeout expires.
         """
         # Any report that appears from now on comes from a running worker.
         self._delete_reports()
@@ -133,6 +136,7 @@ class Rotation:
             "them"
         )
         self._wait(f"workers to have key {fingerprint}", find_workers_without_key, remedy)
+        self._wait_for_second_copy(fingerprint)
         self._update_index(fingerprint, lambda index: index.with_active(fingerprint))
         # A worker may have started between the last check and the activation.
         self._wait(f"workers to have key {fingerprint}", find_workers_without_key, remedy)
@@ -166,6 +170,22 @@ class Rotation:
         self._delete_reports()
         self._update_index(fingerprint, lambda index: index.model_copy(update={"resealing": False}))
         return result
+
+    def _extend_wrapped_copy(self, fingerprint: str) -> None:
+        """Wrap the new key with this user's access key, but only if that unwraps one of the keys already."""
+        if read_wrapped(self.provider, self.bucket):
+            # `_wait_for_second_copy` then asks for a saved copy.
+            with suppress(CannotWrapError):
+                store_wrapped(self.provider, self.bucket, load_key(self.provider), [fingerprint])
+
+    def _wait_for_second_copy(self, fingerprint: str) -> None:
+        def find_obstacles() -> list[str]:
+            index = resolve_key_index(self.bucket) or KeyIndex()
+            is_single = list_single_copies([fingerprint], index, list_holders(self.bucket).values())
+            return [f"no worker has wrapped it, so {SAVE_A_COPY}"] if is_single else []
+
+        remedy = "or start a worker that has the key and a permanent access key"
+        self._wait(f"a second copy of key {fingerprint}", find_obstacles, remedy)
 
     def _reencrypt_cluster(self, cluster: str, keys: MasterKey, result: ReencryptionResult) -> None:
         """Re-encrypt a cluster's secrets, their copies in backups and second buckets, and its set-up logs.

@@ -1,6 +1,8 @@
-"""Checks that a worker has the encryption key of each bucket, and reports its keys during a rotation."""
+"""Checks that a worker has the encryption key of each bucket, keeps its wrapped copy, and reports the
+worker's keys during a rotation."""
 
 import asyncio
+from collections import defaultdict
 from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -13,7 +15,7 @@ from wdrip.errors import InvalidInput, PermanentError, TemporaryError, WdripErro
 from wdrip.models.base.stored import NotUnderstoodError
 from wdrip.models.config.provider import ENV_CONTEXT, Provider, WdripConfig
 from wdrip.models.keys import KeyIndex, WorkerKeys
-from wdrip.security.encryption import load_key
+from wdrip.security.encryption import lacks_keys, load_key
 from wdrip.security.key_file import FIELD, is_missing
 from wdrip.store.keys.index import read_index
 from wdrip.store.keys.master_key import (
@@ -24,6 +26,8 @@ from wdrip.store.keys.master_key import (
     require_bucket_without_key,
     resolve_key_index,
 )
+from wdrip.store.keys.restore import restore_key_file
+from wdrip.store.keys.upkeep import WrappedKeyUpkeep
 
 CHECK_SECONDS = 10.0
 """Interval between checks, and so the time that a rotation waits for a worker's report."""
@@ -46,6 +50,8 @@ class KeyWatch:
         self._identity = identity
         self._verified_providers = set[str]()
         """The providers whose key file has matched their bucket at least once."""
+        self._upkeep = defaultdict[tuple[str, str], WrappedKeyUpkeep](WrappedKeyUpkeep)
+        """By provider and bucket."""
         # Avoid the loop's default executor: a stopping worker must not wait for an unreachable bucket.
         self._threads = ThreadPoolExecutor(thread_name_prefix="keys")
 
@@ -59,8 +65,8 @@ class KeyWatch:
         required, optional = self._providers(config)
         if not required and not optional:
             config.require_usable("providers")
-        _require_key_file_or_generation(required)
-        errors = await self._check_all(required)
+        errors = await self._check_all(config, required)
+        _require_key_file_or_generation(required, errors)
         for provider_name, error in errors.items():
             if not _is_key_error(error):
                 # For example, the bucket is unreachable. `watch` checks it again.
@@ -83,7 +89,7 @@ class KeyWatch:
             except InvalidInput:
                 # The activities report a broken configuration.
                 continue
-            problems = await self._check_all([*required, *optional])
+            problems = await self._check_all(config, [*required, *optional])
             self._raise_if_all_fatal(required, problems)
             warnings = _warnings_by_subject(problems, config)
             for subject in warnings.keys() - logged:
@@ -113,11 +119,11 @@ class KeyWatch:
                     optional.append(provider)
         return required, optional
 
-    async def _check_all(self, providers: list[Provider]) -> dict[str, WdripError]:
+    async def _check_all(self, config: WdripConfig, providers: list[Provider]) -> dict[str, WdripError]:
         """Check the providers in parallel, and return the errors by provider name."""
 
         async def find_problem(provider: Provider) -> WdripError | None:
-            check = asyncio.get_running_loop().run_in_executor(self._threads, self._check, provider)
+            check = asyncio.get_running_loop().run_in_executor(self._threads, self._check, config, provider)
             try:
                 await asyncio.wait_for(check, _TIMEOUT_SECONDS)
             except TimeoutError:
@@ -131,16 +137,17 @@ class KeyWatch:
         errors = await asyncio.gather(*(find_problem(provider) for provider in providers))
         return {provider.key: error for provider, error in zip(providers, errors, strict=True) if error}
 
-    def _check(self, provider: Provider) -> None:
+    def _check(self, config: WdripConfig, provider: Provider) -> None:
         """Raise InvalidInput unless the provider's key file has the encryption key that its bucket uses.
 
-        The bucket's key index names that key; a missing index is written after a successful check. During a
-        key rotation, this also reports which keys the file has.
+        The bucket's key index names that key; a missing index is written after a successful check. A missing
+        file is restored if possible. During a key rotation, this also reports which keys the file has.
         """
         bucket, path = _bucket(provider), provider.encryption_key_file
         if not is_missing(path):
             # A damaged file is rejected even if the bucket is unreachable.
             load_key(provider)
+        restore_key_file(provider, bucket, lambda: config, _log.warning)
         stored = None
         # If a newer version wrote the index, `resolve_key_index` derives one instead.
         with suppress(NotUnderstoodError):
@@ -150,7 +157,7 @@ class KeyWatch:
             # The bucket has no encryption key yet.
             return
         # Read the file after the bucket: a new key is written to the file first, so it cannot seem missing.
-        if is_missing(path):
+        if lacks_keys(provider):
             self._report(bucket, index, [])
             # The bucket has a key, so this raises the error that explains the missing file.
             require_bucket_without_key(path, bucket)
@@ -160,6 +167,19 @@ class KeyWatch:
         self._verified_providers.add(provider.key)
         if stored is None:
             record_index(bucket, index)
+        upkeep = self._upkeep[provider.key, provider.bucket]
+        upkeep.run(provider, bucket, keys, index, may_add=self._is_workers_own(config, provider, upkeep))
+
+    def _is_workers_own(self, config: WdripConfig, provider: Provider, upkeep: WrappedKeyUpkeep) -> bool:
+        """True if the worker manages the bucket's clusters with this provider's access key.
+
+        The worker may share its configuration with a user, whose other providers may have lesser access keys.
+        """
+        required, optional = self._providers(config)
+        if provider not in required:
+            return False
+        is_only_one = [other.bucket for other in (*required, *optional)].count(provider.bucket) == 1
+        return is_only_one or upkeep.manages_clusters(provider, _bucket(provider))
 
     def _report(self, bucket: Bucket, index: KeyIndex, fingerprints: list[str]) -> None:
         """During a rotation, tell `wdrip key rotate` through the bucket which keys this worker has."""
@@ -175,14 +195,17 @@ class KeyWatch:
         return _is_key_error(error) and provider not in self._verified_providers
 
 
-def _require_key_file_or_generation(providers: list[Provider]) -> None:
+def _require_key_file_or_generation(providers: list[Provider], errors: Mapping[str, WdripError]) -> None:
     """Raise PermanentError if no provider has an encryption key file, and wdrip may not generate one."""
     if not providers:
         return
     # Key generation is one setting for all providers, so the first one represents them.
     first = providers[0]
-    if not first.generates_key and all(is_missing(provider.encryption_key_file) for provider in providers):
-        raise _not_ready_error(first.key, generation_disabled_error(first.encryption_key_file))
+    if not first.generates_key and all(lacks_keys(provider) for provider in providers):
+        error = errors.get(first.key)
+        if error is None or not _is_key_error(error):
+            error = generation_disabled_error(first.encryption_key_file)
+        raise _not_ready_error(first.key, error)
 
 
 def _is_key_error(error: WdripError | None) -> bool:

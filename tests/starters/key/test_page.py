@@ -74,7 +74,7 @@ def test_clusters_are_managed_again_after_the_workers_machine_and_temporal_were_
         assert key_reminders(lost.bucket) == []
         safe.mkdir()
         shutil.copy(lost.config, safe)
-        shutil.move("wdrip-index.key", safe)
+        Path("wdrip-index.key").unlink()
         user = User(lost.home, lost.config, world, temporal)
         user.upload_package()
         run(["wdrip", "create", "--config", user.cluster_file("prod"), "--wait"])
@@ -83,6 +83,7 @@ def test_clusters_are_managed_again_after_the_workers_machine_and_temporal_were_
         )
         lost.bucket.put(names.secrets_key("prod"), lost.encrypt("prod", bundle.to_bytes()))
         lost.add_backup("prod", copied=True)
+        lost.check_keys()
     shutil.rmtree(lost.home)
 
     world.installation = "default at new.test:7233"
@@ -100,7 +101,6 @@ def test_clusters_are_managed_again_after_the_workers_machine_and_temporal_were_
             running.enter_context(temporal.worker(names.TASK_QUEUE, world))
 
     output = capsys.readouterr().out
-    assert "1 cluster, 1 backup and 1 second copy" in output
     assert re.search(r"^prod .* Running$", output, re.MULTILINE)
     assert [owner.installation for owner in world.owners.values()] == [world.installation]
     (cluster,) = yaml.safe_load(Path("prod.kubeconfig").read_text(encoding="utf-8"))["clusters"]

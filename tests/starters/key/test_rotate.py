@@ -216,7 +216,8 @@ def test_immutable_copy_is_reported_and_the_exported_file_decrypts_it(team: Team
 
 def test_bucket_encrypted_with_two_keys_is_rotated_to_one(team: Team, capsys):
     second = MasterKey.generate()
-    team.fill_and_wrap().add_cluster("stray", second)
+    team.fill().add_cluster("stray", second)
+    team.check_keys()
     assert key.main(["rotate"]) == 2
     assert "append the lines" in error_line(capsys.readouterr().err)
     team.key_file.write_text(team.keys.text() + second.text(), encoding="ascii")

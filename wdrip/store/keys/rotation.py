@@ -38,7 +38,7 @@ from wdrip.store.keys.encrypted_objects import (
     setup_logs,
 )
 from wdrip.store.keys.index import update_index
-from wdrip.store.keys.master_key import require_active_key, resolve_key_index
+from wdrip.store.keys.master_key import list_encrypted_objects, require_active_key, resolve_key_index
 from wdrip.store.keys.secrets_lock import LEASE, Lock, LockedError, rotation_lock
 from wdrip.store.keys.wrapped import CannotWrapError, list_holders, read_wrapped, store_wrapped
 
@@ -138,8 +138,9 @@ class Rotation:
         self._wait(f"workers to have key {fingerprint}", find_workers_without_key, remedy)
         self._wait_for_second_copy(fingerprint)
         self._update_index(fingerprint, lambda index: index.with_active(fingerprint))
-        # A worker may have started between the last check and the activation.
+        # A worker or a first create may have started between the last check and the activation.
         self._wait(f"workers to have key {fingerprint}", find_workers_without_key, remedy)
+        self._wait_for_second_copy(fingerprint)
 
     def reencrypt(self, fingerprint: str) -> ReencryptionResult:
         """Encrypt every object with the active key, and finish the rotation.
@@ -182,7 +183,10 @@ class Rotation:
         def find_obstacles() -> list[str]:
             index = resolve_key_index(self.bucket) or KeyIndex()
             is_single = list_single_copies([fingerprint], index, list_holders(self.bucket).values())
-            return [f"no worker has wrapped it, so {SAVE_A_COPY}"] if is_single else []
+            # In a bucket without secrets nothing can be lost, and its first create checks the copy itself.
+            if is_single and list_encrypted_objects(self.bucket):
+                return [f"no worker has wrapped it, so {SAVE_A_COPY}"]
+            return []
 
         remedy = "or start a worker that has the key and a permanent access key"
         self._wait(f"a second copy of key {fingerprint}", find_obstacles, remedy)

@@ -2,6 +2,7 @@
 
 _KEY = "tests/starters/key/test_key_advice.py::test_"
 _ROTATE = "tests/starters/key/test_rotate.py::test_"
+_WRAPPED = "tests/starters/key/test_wrapped_copy.py::test_"
 _SETUP = "tests/starters/test_setup_advice.py::test_"
 
 _FIRST_KEY = _KEY + "a_bucket_gets_its_first_key_as_advised"
@@ -71,13 +72,21 @@ SCENARIOS: dict[tuple[str, str], tuple[int, list[str]]] = {
     ("wdrip/models/config/provider.py", "wdrip up"): (1, [_STACK]),
     ("wdrip/planning/backup/health.py", "ossutil api"): (1, [_BUCKET]),
     ("wdrip/planning/backup/health.py", "ossutil set-acl"): (1, [_BUCKET]),
-    ("wdrip/planning/keys.py", "wdrip key"): (1, [_FINISH_ROTATION]),
+    ("wdrip/planning/keys.py", "wdrip key"): (
+        1,
+        [
+            _FINISH_ROTATION,
+            _KEY + "a_new_key_is_saved_as_its_notice_advises",
+            _WRAPPED + "a_create_waits_for_a_verified_copy_if_the_key_cannot_be_wrapped",
+            _WRAPPED + "a_rotation_encrypts_nothing_with_a_key_that_has_no_second_copy",
+            _WRAPPED + "a_cluster_whose_key_has_one_copy_is_unhealthy",
+        ],
+    ),
     ("wdrip/security/encryption.py", "wdrip key"): (1, [_NOT_GENERATED]),
     ("wdrip/store/keys/master_key.py", "wdrip key"): (
-        3,
+        1,
         [
             _NOT_GENERATED,
-            _KEY + "a_new_key_is_saved_as_its_notice_advises",
             _KEY + "the_advice_to_replace_a_lost_key_names_the_signatures_that_are_lost",
         ],
     ),

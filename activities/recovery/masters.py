@@ -1,7 +1,6 @@
 """Builds and verifies the new first master of a recovery, before any existing machine is changed."""
 
 from collections import Counter
-from collections.abc import Sequence
 from contextlib import ExitStack
 from functools import partial
 
@@ -18,8 +17,6 @@ from activities.machine.launch import read_outputs, run_master
 from activities.machine.lookup import (
     await_running,
     cluster_tags,
-    find_retired,
-    list_by_tags,
     look_up,
     to_machine_record,
 )
@@ -38,7 +35,6 @@ from wdrip.clients.errors import DeploymentSetFullError, OutOfStockError
 from wdrip.errors import PermanentError
 from wdrip.models.backup.index import Verification
 from wdrip.models.cluster.record import MachineRecord
-from wdrip.models.observation.cluster import RetiredMachine
 from wdrip.models.recovery.plan import RestoredEtcd
 from wdrip.nodes import backup_operations as backups
 from wdrip.nodes import operations
@@ -46,7 +42,6 @@ from wdrip.nodes import recovery_operations as recovery
 from wdrip.nodes.launcher import NodeOperation
 from wdrip.nodes.replay import ReplayFile, replay_changes
 from wdrip.planning.facts.topology import instance_of, is_orphaned
-from wdrip.planning.masters.held import NODE_LOST
 from wdrip.store.backups import BackupStore
 
 _NODES_PER_COMMAND = 100
@@ -164,7 +159,7 @@ class RecoveryMasters(ActivityGroup):
         if not task.plan.in_place:
             self._run(task, clean(all_others=True))
             return ()
-        # The `stopped` Nodes are deleted only if the cluster has no PersistentVolumes.
+        # The `stopped` Nodes are deleted only if the restored objects show no data on them.
         gone, stopped = self._find_stale_nodes(task)
         # The cleanup runs at least once, even if no Node is gone.
         for start in range(0, max(len(gone), 1), _NODES_PER_COMMAND):
@@ -226,48 +221,21 @@ class RecoveryMasters(ActivityGroup):
         raise PermanentError("; ".join(reasons))
 
     def _find_stale_nodes(self, task: StageCall) -> tuple[list[str], list[str]]:
-        """Return the restored Nodes whose machines are gone, and those whose machines are only stopped.
+        """Return the restored Nodes whose machines are gone, and those whose machines a recovery has stopped.
 
-        If a user approved the recovery, the retired (out of service) machines count as gone. In an automatic
-        recovery they count as stopped, because their Nodes may show where local volumes are, and those that
-        are held for their data are in neither list.
+        The Node of a machine that was held before is in neither list. Machines are looked up by id, because a
+        live worker node may have lost its tags.
         """
         new_master = task.node.machine
         nodes = operations.parse_node_names(self._run(task, operations.list_nodes()))
-        live = {new_master.instance_id: new_master.private_ip} | self._find_live_machines(task, nodes)
-        orphaned = sorted(node for node in nodes if is_orphaned(node, live))
-        if not task.automatic:
-            return orphaned, []
-        retired = self._find_retired(task, nodes)
-        gone = [node for node in orphaned if instance_of(node) not in retired]
-        stopped_ids = {instance_id for instance_id, machine in retired.items() if not machine.hold}
-        return gone, [node for node in nodes if instance_of(node) in stopped_ids]
-
-    def _find_retired(self, task: StageCall, nodes: Sequence[str]) -> dict[str, RetiredMachine]:
-        """Return the retired machines by instance id, and tag the held ones whose Node is not in the backup.
-
-        A held machine is preserved for its local data until a user consents by deleting its Node. A Node
-        that the backup lacks would look like that consent, so the tag records that it was only lost.
-        """
-        ecs = self._ecs(task)
-        ids_with_node = sorted(set(map(instance_of, nodes)) - {""})
-        # Also look the machines up by id, because listing by tags is eventually consistent.
-        retired = (*list_by_tags(ecs, task.record).retired, *find_retired(ecs, task.record, ids_with_node))
-        held_ids = [machine.instance_id for machine in retired if machine.hold]
-        if without_node := [instance_id for instance_id in held_ids if instance_id not in ids_with_node]:
-            ecs.tag_instances(without_node, {names.TAG_HELD: NODE_LOST})
-        return {machine.instance_id: machine for machine in retired}
-
-    def _find_live_machines(self, task: StageCall, nodes: Sequence[str]) -> dict[str, str]:
-        """Map instance id to private address for each Node's machine that is still in service.
-
-        The address is empty if ECS did not say whether the machine exists. Machines are looked up by id,
-        because a live worker node may have lost its tags.
-        """
         ids = [instance for node in nodes if (instance := instance_of(node))]
         result = look_up(self._ecs(task), task.record, ids)
-        addresses = {machine.instance_id: machine.private_ip for machine in result.found}
-        return addresses | dict.fromkeys(result.failed, "")
+        addresses = {machine.instance_id: machine.private_ip for machine in (new_master, *result.found)}
+        # An empty address keeps the Node: its machine is retired, or ECS did not say whether it exists.
+        addresses |= dict.fromkeys((*result.failed, *(one.instance_id for one in result.retired)), "")
+        stopped = {machine.instance_id for machine in result.retired if not machine.hold}
+        gone = sorted(node for node in nodes if is_orphaned(node, addresses))
+        return gone, [node for node in nodes if instance_of(node) in stopped]
 
     def _find_new_masters(self, task: StageCall) -> list[Instance]:
         instances = self._ecs(task).instances(tags=cluster_tags(task.record))

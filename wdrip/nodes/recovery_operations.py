@@ -45,8 +45,8 @@ def clean_after_restore(
     gone: the names of the Nodes to delete.
     all_others: delete every Node but `node_name`, and point kube-proxy to `endpoint_name`, for a recovery
         onto another cluster.
-    stopped: Nodes that count as gone only if the cluster has no PersistentVolumes. Otherwise they are
-        cordoned, and only their pods without claims are deleted.
+    stopped: Nodes that count as gone only if the cluster has no PersistentVolumes, and no user's pod with a
+        `hostPath` on them. Otherwise they are cordoned, and only their pods without such volumes are deleted.
     proxy_mode: replaces the mode in kube-proxy's restored ConfigMap, unless it is empty.
     """
     return render(

@@ -228,9 +228,9 @@ def nodes(recovery: Recovery, built: RecoverTask) -> dict[str, str]:
 def test_in_place_the_workers_nodes_stay(
     recovery: Recovery, masters: RecoveryMasters, built: RecoverTask, nodes: dict[str, str]
 ) -> None:
-    assert recovery.run(masters.remove_stale_nodes, built) == (nodes["i-old"],)
+    assert recovery.run(masters.remove_stale_nodes, built) == ()
     script = recovery.script("clean-after-restore")
-    assert f"WDRIP_NODES={nodes['i-old']}\n" in script
+    assert f"WDRIP_STOPPED={nodes['i-old']}\n" in script
     assert "WDRIP_ALL_OTHERS=no\n" in script
 
 
@@ -239,9 +239,9 @@ def test_in_place_the_node_of_a_worker_without_tags_stays(
 ) -> None:
     machines = recovery.cloud.machines.machines
     machines["i-w"] = replace(machines["i-w"], tags={})
-    assert recovery.run(masters.remove_stale_nodes, built) == (nodes["i-old"],)
+    assert recovery.run(masters.remove_stale_nodes, built) == ()
     del machines["i-w"]
-    assert recovery.run(masters.remove_stale_nodes, built) == (nodes["i-old"], nodes["i-w"])
+    assert recovery.run(masters.remove_stale_nodes, built) == (nodes["i-w"],)
 
 
 def test_in_place_no_node_is_deleted_if_ecs_does_not_respond(

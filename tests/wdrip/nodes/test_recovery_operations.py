@@ -27,7 +27,7 @@ case "$*" in
     *"get nodes"*) printf 'node/%s\n' old-1 old-2 new ;;
     *"get volumeattachments"*) printf '%s\n' 'old-1 csi-1' 'new csi-2' ;;
     *"get persistentvolumes"*) cat /run/volumes ;;
-    *claimName*) printf '%s\n' 'shop db-0 data logs' 'kube-system coredns-1 ' ;;
+    *claimName*) cat /run/pods; printf '%s\n' 'kube-system coredns-1  ' 'kube-system kube-proxy-1  /run' ;;
     *"get secrets"*) printf '%s\n' bootstrap-token-abcdef bootstrap-token-revoked ;;
     *"get configmap"*) printf '%s\n' ' "config.conf": "server: other",' \
         ' "kubeconfig.conf": "clusters:\n    server: https://old:6443\n  name: default"' ;;
@@ -109,13 +109,23 @@ def test_restored_objects_get_the_current_cas_after_a_rotation(machine):
     assert "configmap extension-apiserver-authentication" in deleted(machine, clean())
 
 
-def test_stopped_node_stays_with_its_claims_unless_the_cluster_is_known_to_have_no_volumes(machine):
+@pytest.mark.parametrize(
+    ("volumes", "pods"),
+    [(None, ""), ("persistentvolume/pv-1\n", "shop db-0 data logs \n"), ("", "shop db-0  /srv/db\n")],
+    ids=["unknown volumes", "a claim", "a hostPath"],
+)
+def test_stopped_node_stays_with_the_pods_that_may_have_data(machine, volumes, pods):
+    machine.path("/run/pods").write_text(pods)
+    if volumes is not None:
+        machine.path("/run/volumes").write_text(volumes)
     operation = recovery.clean_after_restore("new", ENDPOINT, NETWORK, stopped=["old-2"])
-    assert deleted(machine, operation) == ALWAYS | {"pod coredns-1"}
-    machine.path("/run/volumes").write_text("persistentvolume/pv-1\n")
-    assert deleted(machine, operation) == ALWAYS | {"pod coredns-1"}
-    assert machine.path("/run/calls").read_text().count(" cordon old-2") == 2
-    machine.path("/run/volumes").write_text("")
+    assert deleted(machine, operation) == ALWAYS | {"pod coredns-1", "pod kube-proxy-1"}
+    assert " cordon old-2" in machine.path("/run/calls").read_text()
+
+
+def test_stopped_node_without_data_is_deleted(machine):
+    machine.run("touch /run/pods /run/volumes")
+    operation = recovery.clean_after_restore("new", ENDPOINT, NETWORK, stopped=["old-2"])
     assert {"node old-2", "pods spec.nodeName=old-2"} <= deleted(machine, operation)
 
 

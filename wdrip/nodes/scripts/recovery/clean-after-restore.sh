@@ -17,15 +17,28 @@ delete_pods_where() {
     kubectl delete pods --all-namespaces --field-selector "$1" --force --grace-period=0 --wait=false
 }
 
-# Cordons a Node and deletes only its pods without claims. The Node and the other pods show which volumes it has.
+# Prints a line for each pod of a Node: its namespace, its name, and the volumes that may have a user's data.
+list_pods_on() {
+    local volumes='{.spec.volumes[*].persistentVolumeClaim.claimName} {.spec.volumes[*].hostPath.path}'
+    kubectl get pods --all-namespaces --field-selector "spec.nodeName=$1" \
+        --output "jsonpath={range .items[*]}{.metadata.namespace} {.metadata.name} $volumes{\"\n\"}{end}" |
+        sed -E 's/^(kube-system (etcd|kube-(apiserver|controller-manager|scheduler|proxy))-[^ ]*) .*/\1/'
+}
+
+# Succeeds if the cluster is known to have no PersistentVolume, and no pod that may have data on this Node.
+shows_no_data() {
+    local volumes pods
+    volumes=$(kubectl get persistentvolumes --output=name) && pods=$(list_pods_on "$1") &&
+        [[ -z $volumes && -z $(awk 'NF > 2' <<<"$pods") ]]
+}
+
+# Cordons a Node and deletes only its pods without such volumes. The Node and the other pods show which data it has.
 preserve_for_volumes() {
     kubectl cordon "$1"
-    kubectl get pods --all-namespaces --field-selector "spec.nodeName=$1" \
-        --output 'jsonpath={range .items[*]}{.metadata.namespace} {.metadata.name} {.spec.volumes[*].persistentVolumeClaim.claimName}{"\n"}{end}' |
-        while read -r namespace pod claims; do
-            [[ -z $pod || -n $claims ]] ||
-                kubectl delete pod "$pod" --namespace "$namespace" --ignore-not-found --force --grace-period=0 --wait=false
-        done
+    list_pods_on "$1" | while read -r namespace pod volumes; do
+        [[ -z $pod || -n $volumes ]] ||
+            kubectl delete pod "$pod" --namespace "$namespace" --ignore-not-found --force --grace-period=0 --wait=false
+    done
 }
 
 # Cordons the deleted Nodes that a finalizer still holds. Only the finalizer's owner may remove it.
@@ -114,13 +127,9 @@ if [[ -e /etc/wdrip/rotation/serial ]]; then
 fi
 [[ -z $WDRIP_PROXY_MODE ]] || set_proxy_mode
 nodes=$WDRIP_NODES
-if [[ -n $WDRIP_STOPPED ]] && volumes=$(kubectl get persistentvolumes --output=name) && [[ -z $volumes ]]; then
-    nodes+=" $WDRIP_STOPPED"
-else
-    for node in $WDRIP_STOPPED; do
-        preserve_for_volumes "$node"
-    done
-fi
+for node in $WDRIP_STOPPED; do
+    if shows_no_data "$node"; then nodes+=" $node"; else preserve_for_volumes "$node"; fi
+done
 if [[ $WDRIP_ALL_OTHERS == yes ]]; then
     nodes=$(kubectl get nodes --output=name | sed 's,^node/,,' | grep --fixed-strings --line-regexp --invert-match "$WDRIP_NODE_NAME" || true)
 fi

@@ -278,9 +278,6 @@ class RecoveryResult(_Task):
     """None if neither the target nor the source was ever rotated."""
 
 
-Recovered = RecoveryResult  # released name
-
-
 class RetireTask(_Task):
     """Delete the old machines that a recovery has stopped."""
 
@@ -324,9 +321,6 @@ class WatchResult(_Task):
     """A digest of the watched state, for the next watch."""
     changed: bool = False
     """False if the time was up without a change."""
-
-
-Change = WatchResult  # released name
 
 
 class PolicyApprovalTask(_Task):

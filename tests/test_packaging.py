@@ -65,9 +65,6 @@ def test_the_wheel_has_the_command_the_local_cloud_and_the_licence(tmp_path: Pat
     assert top == {"activities", "localcloud", "starters", "wdrip", "workflows", "worker.py"}
     sources = {path for folder in top for path in (source / folder).rglob("[!.]*") if path.is_file()}
     assert {path.relative_to(source).as_posix() for path in sources} - set(files) == set()
-    old_paths = "from wdrip.models import cluster_config, kept_objects; print(kept_objects.__file__)"
-    program = f"import sys; sys.path.insert(0, {str(wheel)!r}); {old_paths}"
-    assert str(wheel) in subprocess.check_output([sys.executable, "-c", program], cwd=tmp_path, text=True)
     shutil.rmtree(source)
     export = [sys.executable, "-m", "starters.deploy", "export", tmp_path / "deploy"]
     subprocess.run(export, cwd=tmp_path / "installed", check=True)

@@ -25,8 +25,6 @@ class Queue(StrEnum):
         """Return the Temporal task queue, e.g. `wdrip-passes`, given the name of the workflows' queue."""
         return f"{workflows}-{self}" if self else workflows
 
-    beside = task_queue  # Its name in 0.3.0.
-
 
 DEPLOYMENT = "wdrip"
 """The Temporal Worker Deployment of all workers, so that a version is deployed on all queues at once."""
@@ -462,11 +460,3 @@ def client_token(cluster_uid: str, step: str) -> str:
     is 40 lower-case hex digits: ECS and ROS allow 64 characters of `[A-Za-z0-9_-]`.
     """
     return hashlib.sha256(f"{cluster_uid}/{step}".encode()).hexdigest()[:40]
-
-
-# Their names in 0.3.0.
-is_former_worker = is_legacy_worker
-kept_objects_key = stored_objects_key
-kept_secrets_prefix = recovery_secrets_prefix
-former_secrets_key = previous_secrets_key
-LONGEST_HOST_NAME = MAX_HOST_NAME_LENGTH

@@ -91,9 +91,6 @@ def to_machine_record(instance: Instance, role: str) -> MachineRecord:
     )
 
 
-recorded = to_machine_record  # Its name in 0.3.0.
-
-
 def require_machine(ecs: EcsClient, record: ClusterRecord, instance_id: str) -> MachineRecord:
     """Return the cluster's machine with this id. Raises PermanentError if it is gone or has no address."""
     machine = find_machine(ecs, record, instance_id)

@@ -17,7 +17,6 @@ from wdrip.clients.ecs_assistant import CommandResult
 from wdrip.clients.errors import CredentialsError, ForbiddenError, QuotaExceededError, ThrottledError
 from wdrip.errors import InvalidInput, PermanentError, TemporaryError, WdripError
 from wdrip.models.base.log_reference import QUOTE_BYTES, append_log_reference
-from wdrip.models.base.renamed import alias_parameters
 from wdrip.models.base.text import truncate_bytes
 from wdrip.models.package import AddonEntry, PackageEntry
 from wdrip.nodes.launcher import ExitCode, NodeOperation, launch
@@ -79,7 +78,6 @@ class QueryResult:
     """Why the cloud rejected the command, which says nothing about the machine; otherwise empty."""
 
 
-@alias_parameters(taken_up_within="start_within")
 def run_operation(
     ecs: EcsClient, instance_id: str, operation: NodeOperation, start_within: timedelta | None = None
 ) -> str:

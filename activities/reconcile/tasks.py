@@ -111,10 +111,6 @@ class ObservationSummary(_Task):
     """The highest known revision of etcd."""
 
 
-Looked = ObservationSummary
-"""The name in 0.3.0: see docs/reference/compatibility.md."""
-
-
 class Pass(_Task):
     """The result of one pass."""
 

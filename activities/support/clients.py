@@ -18,7 +18,6 @@ from wdrip.clients.temporal.connection import installation
 from wdrip.clients.vpc import VpcClient
 from wdrip.errors import InvalidInput
 from wdrip.models.backup.index import SecondCopy
-from wdrip.models.base.renamed import alias_parameters
 from wdrip.models.cluster.owner import Installation
 from wdrip.models.config.backup_policy import CopyTarget
 from wdrip.models.config.provider import Provider, WdripConfig
@@ -61,7 +60,6 @@ class Clients(Protocol):
     def bucket(self, key: str) -> Bucket:
         """Return the provider's bucket."""
 
-    @alias_parameters(place="target")
     def second_bucket(self, key: str, target: SecondCopy | CopyTarget) -> Bucket:
         """Return a bucket for second copies of backups. Raises InvalidInput if it is the provider's own."""
 
@@ -128,7 +126,6 @@ class ConfiguredClients:
     def bucket(self, key: str) -> Bucket:
         return _bucket(self.provider(key))
 
-    @alias_parameters(place="target")
     def second_bucket(self, key: str, target: SecondCopy | CopyTarget) -> Bucket:
         return second_bucket(self.provider(key), target.bucket, target.region)
 

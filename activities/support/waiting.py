@@ -85,6 +85,3 @@ def pause(seconds: float) -> None:
 def raise_if_cancelled() -> None:
     if activity.is_cancelled():
         raise CancelledError("cancelled while it waited")
-
-
-Look = Pending  # released name

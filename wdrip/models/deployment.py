@@ -4,8 +4,6 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from enum import StrEnum
 
-from wdrip.models.base.renamed import alias_members
-
 
 class VersionState(StrEnum):
     """The state of a version, as `temporal worker deployment describe` shows it."""
@@ -91,7 +89,3 @@ class OpenWorkflow:
     def cluster(self) -> str:
         """The name of its cluster, which is the first part of its ID."""
         return self.id.partition("/")[0]
-
-
-alias_members(Deployment, spread="propagated")
-alias_members(Queue, takes="accepting_builds")

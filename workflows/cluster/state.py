@@ -177,8 +177,6 @@ class ReconcileState(BaseModel):
         for name in type(self).model_fields:
             setattr(self, name, getattr(fresh, name))
 
-    forget_former = reset_after_recovery  # type: ignore[pydantic-field]  # released name
-
 
 class MachinesToRetire(BaseModel):
     """The machines that a recovery stopped. They are deleted once the cluster is complete and backed up."""
@@ -198,9 +196,6 @@ class MachinesToRetire(BaseModel):
 
     def is_due(self, now: datetime) -> bool:
         return self.after is None or now >= self.after
-
-
-Retiring = MachinesToRetire  # released name
 
 
 class Behind(StrEnum):

@@ -8,7 +8,6 @@ from temporalio import workflow
 from temporalio.exceptions import ApplicationError
 
 with workflow.unsafe.imports_passed_through():
-    from wdrip.models.base.renamed import alias_parameters
     from wdrip.models.cluster.progress import Progress
 from workflows.common.progress import ProgressTracker, StepInfo, render_details
 
@@ -22,7 +21,6 @@ class ReportingTracker(ProgressTracker):
     Reports run in parallel with the work, one at a time; a change during one is sent with the next.
     """
 
-    @alias_parameters(plans="steps")
     def __init__(self, steps: tuple[StepInfo, ...]) -> None:
         self._unsent = False
         self._sender: asyncio.Task[None] | None = None
@@ -60,10 +58,3 @@ class ReportingTracker(ProgressTracker):
             except ApplicationError:
                 # The parent is gone; its close policy will end this child.
                 return
-
-    # The names of 0.3.0.
-    add = alias_parameters(plans="steps")(ProgressTracker.add_steps)
-    lay_out = alias_parameters(plans="steps")(ProgressTracker.set_steps)
-    step = alias_parameters(plan="info")(ProgressTracker.step)
-    keep_last = ProgressTracker.trim_steps
-    broken_step = ProgressTracker.find_failed_step

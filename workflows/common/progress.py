@@ -44,8 +44,6 @@ class StepInfo:
     def as_pending(self) -> Step:
         return Step(name=self.name, title=self.title)
 
-    blank = as_pending  # Its name in 0.3.0.
-
 
 class ProgressTracker:
     """Updates a `Progress` while steps run, alone or in parallel, and calls `on_change` after each update."""

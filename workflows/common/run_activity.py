@@ -10,7 +10,6 @@ from temporalio.common import RetryPolicy
 from temporalio.workflow import ActivityCancellationType
 
 with workflow.unsafe.imports_passed_through():
-    from wdrip.models.base.renamed import alias_parameters
     from wdrip.names import Queue
 
 HEARTBEAT_TIMEOUT = timedelta(seconds=10)
@@ -48,7 +47,6 @@ async def run_activity(
     queue: Queue = ...,
     cancellation: ActivityCancellationType = ...,
 ) -> Result: ...
-@alias_parameters(given="argument")
 async def run_activity(
     method: ActivityMethod[Any, Any],
     argument: object,
@@ -135,9 +133,3 @@ async def run_parallel(*jobs: Coroutine[Any, Any, Any]) -> None:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
         raise
-
-
-# Released names.
-to_its_end = wait_for_completion
-through_cancellations = alias_parameters(requested="on_cancellation")(run_shielded)
-together = run_parallel

@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Iterable
 from enum import StrEnum
-from typing import Annotated, ClassVar, Self
+from typing import Annotated, Self
 
 from pydantic import AwareDatetime, ConfigDict, Field, model_validator
 
@@ -237,8 +237,6 @@ class BackupEntry(SnapshotFacts):
         """Why the latest failed verification failed; empty if none did."""
         return next((result.reason for result in reversed(self.verdicts) if not result.ok), "")
 
-    mismatch: ClassVar = describe_mismatch  # Its name in 0.3.0.
-
 
 class FailedDrills(_Model):
     """`wdrip/backup/<name>/drills.json`: the drills since the last one that succeeded."""
@@ -300,8 +298,3 @@ class BackupIndex(_Model):
         """Return this index with a new verification of a backup; unchanged if that backup is gone."""
         entry = self.find_entry(date)
         return self if entry is None else self.with_entry(entry.with_verdict(verdict))
-
-    dated: ClassVar = find_entry  # Its name in 0.3.0.
-
-
-Verdict, VerdictKind = Verification, VerificationKind  # Their names in 0.3.0.

@@ -128,6 +128,3 @@ class BackupClaim(Stored):
     """The cluster's `Trust.serial` at `taken_at`."""
     sent: UploadedSnapshot | None = None
     """Set when all parts are uploaded. The machine is then no longer needed."""
-
-
-Verified, Retained, Sent = VerifyResult, RetentionResult, UploadedSnapshot  # Their names in 0.3.0.

@@ -138,5 +138,3 @@ class Progress(ClusterRef):
             # The change stops or rolls back by itself.
             return False
         return NEEDS_USER.get(self.condition) is Meanwhile.STOPS and self.waiting_until is None
-
-    waits, needs_person = wait_message, needs_user  # released names

@@ -32,11 +32,6 @@ class ClusterContext(BaseModel):
         fields = {name: getattr(self, name, "") for name in ("provider", "region", "bucket", "uid")}
         return ", ".join(f"{name} {value}" for name, value in fields.items() if value)
 
-    in_words = describe  # type: ignore[pydantic-field]  # released name
-
-
-Place = ClusterContext  # released name
-
 
 class ClusterRef(ClusterContext):
     """One cluster. Requests and query results include it, so that both sides can check which is meant."""

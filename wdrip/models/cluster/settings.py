@@ -52,8 +52,6 @@ class Settings(BaseModel):
         )
         return ", ".join(filter(None, parts))
 
-    within, in_words = apply_to, description  # released names
-
 
 SETTING_FIELDS = (*Settings.model_fields, "quorum_loss")
 """The fields of `ClusterConfig` that take effect as soon as they are stored. No stage of a change writes

@@ -271,8 +271,6 @@ class Provider:
         endpoints = endpoints.model_copy(update={"oss": public, "oss_internal": public})
         return replace(self, bucket=bucket, region=region, endpoints=endpoints)
 
-    elsewhere = with_bucket  # Its name in 0.3.0.
-
 
 @dataclass(frozen=True)
 class WdripConfig:

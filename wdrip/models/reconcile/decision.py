@@ -123,11 +123,6 @@ class Wait(_Model):
         """An alias of `message`, to match `Act.reason` and `QuorumLost.reason`."""
         return self.message
 
-    @property
-    def condition(self) -> str:
-        """An alias of `reason_code`, which wdrip 0.3.0 called `condition`."""
-        return self.reason_code
-
 
 class Settled(_Model):
     """Everything is as requested."""

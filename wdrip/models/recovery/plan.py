@@ -256,9 +256,6 @@ class RecoveryPlan(_Model):
         warns_alike = (MAY_TRUST_RETIRED in self.refused) == (MAY_TRUST_RETIRED in other.refused)
         return warns_alike and summarize(self) == summarize(other)
 
-    # Their names in 0.3.0.
-    does_the_same, recovered, sharing_refusal = is_equivalent_to, apply_settings, check_sharing
-
 
 def advise_on_sharing(source: str, command: str) -> str:
     """Say how a user can go on if `command` is refused because the backup's cluster still runs."""
@@ -358,6 +355,3 @@ class RestoredEtcd(_Model):
 
     revision: int = Field(ge=1)
     live_keys: int = Field(ge=0)
-
-
-Offered, Restored = OfferResponse, RestoredEtcd  # Their names in 0.3.0.

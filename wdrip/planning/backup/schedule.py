@@ -171,6 +171,3 @@ def _pause_after(failures: int, policy: BackupPolicy) -> timedelta:
     if failures < 2:
         return timedelta()
     return min(timedelta(hours=4 ** min(failures - 2, 6)), timedelta(seconds=policy.drill_every_seconds))
-
-
-format_duration = describe_duration  # released name

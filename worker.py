@@ -58,6 +58,7 @@ from activities.pools.steps import PoolSteps
 from activities.reconcile.reconcile import Reconcile
 from activities.recovery.endpoint import RecoveryEndpoint
 from activities.recovery.identity import RecoveryIdentity
+from activities.recovery.last_changes import RecoveryLastChanges
 from activities.recovery.masters import RecoveryMasters
 from activities.recovery.objects import RecoveryAddons, RecoverySizes
 from activities.recovery.offers import RecoveryOffers
@@ -206,6 +207,7 @@ def activities(clients: Clients) -> list[Callable[..., Any]]:
         RecoveryOffers,
         RecoveryIdentity,
         RecoveryMasters,
+        RecoveryLastChanges,
         RecoveryEndpoint,
         RecoveryAddons,
         RecoveryWorkers,

@@ -121,7 +121,8 @@ class _Reader:
     def _read_node_data(self, nodes: Mapping[str, str]) -> dict[str, NodeData]:
         """Return the local volumes by instance id. nodes: the Node names by instance id."""
         if not nodes or not self._may_have_local_volumes:
-            return dict.fromkeys(nodes, NodeData())
+            nothing, remembered = VolumeLocations((), ()), self._plane.memory.local_data
+            return {id_: nothing.find_data(name, (), remembered.get(name, ())) for id_, name in nodes.items()}
         volumes = volume_states(self._volumes, self._claims)
         capacities = [node_capacity(node, "") for node in self._api.list_node_summaries()]
         locations = VolumeLocations(capacities, volumes)

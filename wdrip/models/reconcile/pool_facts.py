@@ -20,7 +20,7 @@ class SpotVolume(WorkflowState):
     instance_id: str
     name: str
     claim: str
-    """`namespace/name` of its PersistentVolumeClaim."""
+    """`namespace/name` of its PersistentVolumeClaim; empty for a pod's own hostPath, which `name` has."""
     created: AwareDatetime | None = None
     """Tells it from a later volume of the same name."""
     by_mount: bool = Field(False, exclude_if=lambda by_mount: not by_mount)

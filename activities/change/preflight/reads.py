@@ -38,7 +38,6 @@ from wdrip.planning.change.preflight.scope import Scope
 from wdrip.planning.facts.topology import instance_of
 from wdrip.planning.pools.autoscaler.template import GPU
 from wdrip.planning.pools.node_labels import find_user_labels
-from wdrip.planning.workloads.consent import has_consent
 from wdrip.planning.workloads.removal import RemovalCost
 from wdrip.planning.workloads.reservation import Reservation
 from wdrip.planning.workloads.scheduling import CPU, MEMORY
@@ -150,9 +149,8 @@ class Reads(ExitStack):
                 spec,
                 frozenset(find_user_labels(node)),
                 state.paused,
-                has_consent(state, spec),
-                is_held,
-                memory.local_data.get(state.name, ()),
+                held=is_held,
+                mounted_claims=memory.local_data.get(state.name, ()),
             )
 
         return [convert(node) for node in self.api().list_nodes()]

@@ -18,6 +18,7 @@ from activities.observation.network_check import with_network_check
 from activities.observation.node_data import with_held_data, with_node_data
 from activities.observation.pool_volumes import with_pool_volumes
 from activities.observation.pools import observe_pools
+from activities.observation.prices import with_prices
 from activities.observation.workload import ApiView, read_api
 from activities.store.secrets import read_session_bundle
 from activities.support import clock
@@ -82,7 +83,7 @@ def observe(clients: Clients, record: ClusterRecord, memory: Memory) -> Observed
     mounts = Mounts(memory.local_data)
     with report_pods(mounts.note_listed):
         observed = _observe(clients, record, memory, mounts)
-    return with_mounts(clients, record, memory, observed, mounts)
+    return with_prices(clients, record, memory, with_mounts(clients, record, memory, observed, mounts))
 
 
 def _observe(clients: Clients, record: ClusterRecord, memory: Memory, mounts: Mounts) -> Observed:

@@ -396,10 +396,6 @@ class Memory(WorkflowState):
             document["lost_volumes"] = list(dict.fromkeys((*document.get("lost_volumes", ()), *with_data)))
         return document
 
-    @property
-    def mounted_claims(self) -> Mapping[str, Sequence[LocalVolume]]:
-        return self.local_data
-
     def recall_data(self, node: str) -> NodeData:
         """Return the local data that was last seen on a machine; unknown if wdrip has never looked."""
         if node not in self.local_data:

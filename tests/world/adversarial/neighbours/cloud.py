@@ -207,6 +207,8 @@ class Ecs:
         tags = {**self._tags, names.TAG_ROLE: machine.role, names.TAG_NODE_POOL: machine.node_pool}
         tags |= {names.TAG_SPEC: machine.spec} if machine.spec else {}
         tags |= self._added_tags.get(machine.instance_id, {})
+        if machine.instance_id in self._cluster.released:
+            tags[names.TAG_DELETE_LOCAL_VOLUMES] = "true"
         strategy = "SpotWithPriceLimit" if self._limited.get(machine.instance_id) else "SpotAsPriceGo"
         return Instance(
             instance_id=machine.instance_id,

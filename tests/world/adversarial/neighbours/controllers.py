@@ -26,6 +26,8 @@ class PodControllers(HostileCluster):
     """By the name of their pod."""
     left_behind: set[str] = field(default_factory=set)
     """The Nodes with the directory of a `hostPath` volume whose pod has moved on."""
+    released: set[str] = field(default_factory=set)
+    """The machines with the tag that consents to the loss of their local data."""
     has_operator: bool = True
 
     def __post_init__(self) -> None:

@@ -135,7 +135,7 @@ class WorkloadStage(SharedStage):
         self.obstructed = self.obstructed or (bool(self.outdated()) and self._has_blocker())
 
     def _follow_advice(self) -> None:
-        """See `Stage`. The deletion of the Node counts as an order."""
+        """See `Stage`."""
         cluster, decision = self.cluster, self.loop.decision
         if isinstance(decision, Wait) and "kubectl delete node" in decision.reason:
             broken = (host.node_name for host in cluster.workers(POOL) if not host.works)
@@ -234,8 +234,8 @@ class WorkloadStage(SharedStage):
             movable = replace(workload, needs=None, max_unavailable=None, safe_to_evict=True)
             cluster.deploy(replace(movable, replicas=replicas, millicores=100))
         for host in cluster.hosts.values():
-            if not host.node_pool and (node := cluster.nodes.get(host.node_name)):
-                node.annotations[CONSENT] = "true"
+            if not host.node_pool:
+                cluster.released.add(host.id)
         # Any change of the spec resumes a rollout that has stopped.
         drain = {"deleteLocalVolumes": True, "timeoutSeconds": 600}
         self.patch_pool({"drain": drain, "strategy": {"maxSurge": 1, "maxUnavailable": 0}})
@@ -329,8 +329,17 @@ class Consents(Machine):
 
 
 @dataclass(frozen=True)
+class Releases(Event):
+    """`wdrip release` of each machine that is reported as held."""
+
+    def happen(self, stage: WorkloadStage) -> None:
+        actions = stage.loop.memory.actions_needed
+        stage.cluster.released |= {action.subject for action in actions if action.reason == "MachineHeld"}
+
+
+@dataclass(frozen=True)
 class DeletesNode(Machine):
-    """`kubectl delete node`, which orders the machine's removal."""
+    """`kubectl delete node`, which asks for another machine."""
 
     def happen(self, stage: WorkloadStage) -> None:
         if (host := self.of(stage)) and host.node_name in stage.cluster.nodes:
@@ -412,5 +421,5 @@ class WorkerDies(Event):
         stage.loop.kill_worker(self.writes)
 
 
-_HARMLESS = (EditsPool, SetsDrain, Consents, Repairs, WorkerDies, ListFails)
+_HARMLESS = (EditsPool, SetsDrain, Consents, Releases, Repairs, WorkerDies, ListFails)
 """The events that neither add a pod nor take away a machine."""

@@ -90,15 +90,15 @@ class WorkloadJudge(SharedJudge):
         self._bought = len(cluster.bought)
 
     def has_consent(self, host: Host) -> bool:
-        """Whether the machine's Node or its pool allows the loss of its volumes."""
+        """Whether the machine's tag, its Node or its pool allows the loss of its volumes."""
         node = self.cluster.nodes.get(host.node_name)
         by_pool = self._drain_policy(host).get("deleteLocalVolumes")
-        return bool(by_pool or (node and node.annotations.get(CONSENT) == "true"))
+        by_node = node and node.annotations.get(CONSENT) == "true"
+        return bool(by_pool or by_node or host.id in self.cluster.released)
 
     def must_stay(self, host: Host) -> bool:
-        """Whether the machine has data that no user has given up."""
-        has_data = bool(self.cluster.data_on(host.node_name))
-        return has_data and not self.has_consent(host) and not self._is_given_up(host)
+        """Whether the machine has data, and no consent. A request for its removal changes nothing."""
+        return bool(self.cluster.data_on(host.node_name)) and not self.has_consent(host)
 
     def may_stay(self, host: Host) -> bool:
         """Like `must_stay`, but data that no pod uses any more counts too."""
@@ -130,11 +130,8 @@ class WorkloadJudge(SharedJudge):
         self._keep_replicas(host, self.cluster.pods_on(node_name))
         if harm not in ("deletes", "wipes") or not self.must_stay(host):
             return
-        if host.node_pool == POOL and self._surplus and self._step.step is StepKind.SHRINK_POOL:
-            self._surplus -= 1
-            return
         claims = ", ".join(volume.claim for volume in self.cluster.data_on(node_name))
-        self._fail(f"data is lost: wdrip {harm} {host.id} with {claims}, without consent or an order")
+        self._fail(f"data is lost: wdrip {harm} {host.id} with {claims}, without consent")
 
     def allow_eviction(self, pod: Pod) -> None:
         """See `SharedJudge`."""
@@ -144,7 +141,7 @@ class WorkloadJudge(SharedJudge):
         if host is None:
             return
         self._keep_replicas(host, [pod])
-        allowed = self._shrinks or host.id in self._consented or not self.must_stay(host)
+        allowed = host.id in self._consented or not self.must_stay(host)
         has_data = any(volume.pod == pod.name for volume in self.cluster.data_on(pod.node))
         if pod.owner.storage is Storage.HOST_PATH and has_data and not allowed:
             self._fail(f"data is lost: wdrip evicts {pod.name}, which then starts with an empty directory")

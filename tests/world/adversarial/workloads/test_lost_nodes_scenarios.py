@@ -1,4 +1,4 @@
-"""A missing Node is consent to delete local volumes only if a user is likely to have deleted it."""
+"""A missing Node costs no local data, whether a user has deleted it or the cluster has lost it."""
 
 from contextlib import contextmanager
 from copy import deepcopy
@@ -11,7 +11,13 @@ from tests.world.adversarial.history import POOL, Breaks, ClockWrong, NodeDelete
 from tests.world.adversarial.neighbours.pods import Storage, Workload
 from tests.world.adversarial.reports import MINUTE, notifications
 from tests.world.adversarial.sources import Lie, Source
-from tests.world.adversarial.workloads.history import Consents, DeletesNode, EditsPool, WorkloadStage
+from tests.world.adversarial.workloads.history import (
+    Consents,
+    DeletesNode,
+    EditsPool,
+    Releases,
+    WorkloadStage,
+)
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.step_kind import StepKind
 
@@ -46,6 +52,13 @@ def hold(stage, *, stopped=False):
     stage.run(60 * MINUTE, until=lambda: stage.loop.memory.held)
     assert stage.loop.memory.held == (host.id,)
     return host
+
+
+def assert_goes_once_released(stage, host):
+    assert host.id in stage.cluster.hosts
+    stage.happen([Releases(0)])
+    stage.run(5 * MINUTE)
+    assert host.id not in stage.cluster.hosts
 
 
 def recover(stage, monkeypatch, forget):
@@ -153,7 +166,7 @@ def test_a_worker_with_a_broken_kubelet_is_held_if_the_others_have_registered_ag
         assert stage.loop.memory.held == (broken.id,)
 
 
-def test_a_held_workers_node_can_be_deleted_although_other_nodes_registered_again_earlier():
+def test_a_held_worker_without_a_node_can_be_released_although_other_nodes_registered_again_earlier():
     with start(POOL, 4) as stage:
         stage.run(15 * MINUTE)
         register_again(stage.cluster, *stage.cluster.workers(POOL)[1:])
@@ -161,7 +174,7 @@ def test_a_held_workers_node_can_be_deleted_although_other_nodes_registered_agai
         stage.judge.deleted_nodes.add(held.node_name)
         stage.cluster.delete_node(held.node_name)
         stage.run(10 * MINUTE)
-        assert held.id not in stage.cluster.hosts
+        assert_goes_once_released(stage, held)
 
 
 @pytest.mark.parametrize("pool", ["", POOL], ids=["masters", "pool"])
@@ -195,7 +208,7 @@ def test_a_former_master_stays_held_if_the_masters_have_registered_again_between
         assert former.id in stage.cluster.hosts
 
 
-def test_a_former_masters_node_can_be_deleted_although_other_nodes_were_lost_earlier():
+def test_a_former_master_without_a_node_can_be_released_although_other_nodes_were_lost_earlier():
     with start("") as stage:
         former = hold_master(stage)
         stage.happen([Breaks(0, one, StepKind.RESTART_SERVICES, Part.KUBELET) for one in range(3)])
@@ -205,7 +218,7 @@ def test_a_former_masters_node_can_be_deleted_although_other_nodes_were_lost_ear
         stage.judge.deleted_nodes.add(former.node_name)
         stage.cluster.delete_node(former.node_name)
         stage.run(10 * MINUTE)
-        assert former.id not in stage.cluster.hosts
+        assert_goes_once_released(stage, former)
 
 
 def test_a_former_master_stays_held_if_its_node_disappears_with_those_of_the_masters():
@@ -216,7 +229,7 @@ def test_a_former_master_stays_held_if_its_node_disappears_with_those_of_the_mas
             stage.cluster.delete_node(name)
         stage.run(10 * MINUTE)
         assert (former.id in stage.cluster.hosts, len(stage.sound())) == (True, 3)
-        assert "delete the machine in the ECS console" in repr(stage.loop.stalls.alerts.open)
+        assert "`wdrip release " in repr(stage.loop.stalls.alerts.open)
 
 
 def test_the_circuit_breaker_protects_stopped_workers_that_have_lost_their_nodes():
@@ -454,7 +467,7 @@ def test_a_stopped_machine_that_is_held_without_a_node_does_not_undo_a_later_del
         deleted = stage.cluster.workers(POOL)[1]
         stage.happen([DeletesNode(0, 2)])
         stage.run(20 * MINUTE)
-        assert deleted.id not in stage.cluster.hosts
+        assert (deleted.id in stage.loop.memory.held, len(stage.sound(POOL))) == (True, 1)
 
 
 @pytest.mark.parametrize("pool", ["", POOL], ids=["masters", "pool"])

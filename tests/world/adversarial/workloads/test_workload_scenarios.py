@@ -10,7 +10,7 @@ from datetime import timedelta
 import pytest
 
 from activities.pools import steps as pool_steps
-from tests.world.adversarial.history import POOL, Breaks, Part, PoolDeleted, Released, Stops, Workers
+from tests.world.adversarial.history import POOL, Breaks, Masters, Part, PoolDeleted, Released, Stops, Workers
 from tests.world.adversarial.neighbours.history import ListFails, Refuses
 from tests.world.adversarial.neighbours.pods import Need, Storage, Workload
 from tests.world.adversarial.neighbours.refusals import Write
@@ -24,6 +24,7 @@ from tests.world.adversarial.workloads.history import (
     MisEdits,
     Mistake,
     ProbeFails,
+    Releases,
     Scales,
     SetsDrain,
     SoldOut,
@@ -117,13 +118,42 @@ def test_a_step_notices_that_consent_was_withdrawn_after_its_decision(start, mon
     assert stage.cluster.data_on(node.name)
 
 
-@pytest.mark.parametrize("order", [DeletesNode(0, 1), Workers(0, 1), PoolDeleted(0)], ids=repr)
-def test_an_order_needs_no_consent(start, order) -> None:
-    stage = start(2, Workload("db", POOL, 2, storage=Storage.LOCAL))
+@pytest.mark.parametrize("storage", LOCAL, ids=repr)
+@pytest.mark.parametrize("removal", [DeletesNode(60, 1), Workers(60, 1), PoolDeleted(60)], ids=repr)
+def test_a_requested_removal_waits_for_consent(start, removal, storage) -> None:
+    stage = start(2, Workload("db", POOL, 2, storage=storage))
     with_data = {host.id for host in stage.cluster.workers(POOL)}
-    stage.happen([order])
+    stage.happen([removal])
+    stage.run(HOUR)
+    assert with_data <= stage.cluster.hosts.keys()
+    assert {action.reason for action in stage.loop.memory.actions_needed} == {"MachineHeld"}
+    if isinstance(removal, DeletesNode):
+        assert (len(stage.sound(POOL)), len(stage.cluster.bought)) == (2, 1)
+    else:
+        assert len(stage.cluster.serving("db")) == 2
+
+    stage.happen([Releases(0)])
     finish(stage)
-    assert with_data - stage.cluster.hosts.keys()
+
+
+@pytest.mark.parametrize("removal", [DeletesNode(60, 0), Masters(60, 1)], ids=repr)
+def test_a_requested_removal_of_a_master_waits_for_consent(start, removal) -> None:
+    stage = start(0, Workload("metrics", "", 2, storage=Storage.LOCAL), masters=3)
+    stage.happen([removal])
+    stage.run(HOUR)
+    assert len(stage.sound()) == len(stage.cluster.members) == 3
+    assert {action.reason for action in stage.loop.memory.actions_needed} == {"MachineHeld"}
+
+    stage.happen([Releases(0)])
+    finish(stage)
+
+
+@pytest.mark.parametrize("removal", [DeletesNode(0, 1), Workers(0, 0), PoolDeleted(0)], ids=repr)
+def test_the_judge_objects_if_a_request_is_taken_for_consent(start, monkeypatch, removal) -> None:
+    stage = start(1, DATABASE)
+    monkeypatch.setattr("wdrip.planning.workloads.consent.has_consent", lambda *_: True)
+    with pytest.raises(RuleBroken, match="data is lost"):
+        stage.play([removal])
 
 
 @pytest.mark.parametrize(
@@ -334,10 +364,13 @@ def test_a_drain_spares_a_replica_that_becomes_the_last_ready_one_while_load_bal
     assert len(backends) == 1
 
 
-def test_a_lower_size_removes_one_of_the_broken_machines_that_a_circuit_breaker_keeps(start):
+def test_a_lower_size_removes_a_broken_machine_that_a_circuit_breaker_keeps_only_after_consent(start):
     stage = start(2, Workload("db", POOL, 3, storage=Storage.LOCAL))
     before = set(stage.cluster.hosts)
     stage.happen([kubelet_breaks(20, 2), kubelet_breaks(60, 1), Workers(3000, 1)])
+    stage.run(20 * MINUTE)
+    assert before <= stage.cluster.hosts.keys()
+    stage.happen([Releases(0)])
     stage.run(20 * MINUTE)
     assert len(before - stage.cluster.hosts.keys()) == 1
 
@@ -500,8 +533,9 @@ def test_a_blocked_rollout_replaces_the_lost_machine_in_a_disks_zone(start, mish
     zone = stage.cluster.workers(POOL)[0].zone
     stage.happen([Deploys(100, queue), EditsPool(20, surge, 0, cpu=4), mishap(150, 1)])
     stage.run(HOUR)
-    assert zone in {host.zone for host in stage.cluster.workers(POOL)}
-    assert len(stage.cluster.workers(POOL)) <= 3 + {"100%": 3}.get(surge, surge)
+    in_service = [host for host in stage.cluster.workers(POOL) if host.id not in stage.loop.memory.held]
+    assert zone in {host.zone for host in in_service}
+    assert len(in_service) <= 3 + {"100%": 3}.get(surge, surge)
 
 
 def test_a_rollout_keeps_the_last_machine_in_the_zone_of_a_disk_whose_pod_is_not_ready(start):
@@ -562,8 +596,10 @@ def test_a_rollout_continues_after_another_machines_failure_although_its_surge_m
     start(4, Workload("web", POOL, 4, startup_seconds=500)).play([EditsPool(0), Stops(200, 3)])
 
 
-def test_a_stopped_worker_whose_node_a_user_deletes_is_replaced(start):
+def test_a_stopped_worker_whose_node_a_user_deletes_is_replaced_and_stays_stopped(start):
     stage = start(3, Workload("db", POOL, 2, storage=Storage.LABELLED))
     stopped = stage.cluster.workers(POOL)[0]
-    stage.play([Stops(60, 1), DeletesNode(0, 1)])
-    assert stopped.id not in stage.cluster.hosts
+    stage.happen([Stops(60, 1), DeletesNode(0, 1)])
+    stage.run(HOUR)
+    assert (stage.loop.memory.held, stopped.status, len(stage.sound(POOL))) == ((stopped.id,), "Stopped", 3)
+    stage.play(())

@@ -1,6 +1,6 @@
 """Warns of local volumes on spot instances, and reports those that any machine of a pool takes with it."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from datetime import timedelta
 
 from wdrip import names
@@ -67,9 +67,12 @@ def update_spot_volumes(
     }
     for instance_id, on_node in data.items():
         for local in on_node.volumes:
-            if state := (bound or {}).get(local.name):
+            state = (bound or {}).get(local.name)
+            if state or local.is_directory:
                 fields = local.model_dump(include={"name", "claim", "by_mount"})
-                found = SpotVolume(instance_id=instance_id, created=state.created, **fields)
+                found = SpotVolume(
+                    instance_id=instance_id, created=state.created if state else None, **fields
+                )
                 known.setdefault((instance_id, local.name), found)
     volumes = []
     for volume in known.values():
@@ -112,19 +115,25 @@ def list_losses(facts: PoolObservation) -> list[Wait]:
         remedy = "restore the data from a backup or a replica"
         if not all(volume.by_mount for volume in volumes):
             remedy = f"delete the claim and its pod to get an empty volume, and {remedy}"
-        claims = abbreviate_list([volume.claim for volume in volumes], 2)
-        message = f"machine {instance_id} is gone with the local volume of claim {claims}; {remedy}"
+        message = f"machine {instance_id} is gone with {_describe(volumes)}; {remedy}"
         notices.append(Wait(message=message, reason_code=Reason.LOCAL_VOLUME_LOST, subject=instance_id))
     return notices
 
 
 def describe_risk(pool: NodePoolState, facts: PoolObservation) -> str:
-    """Name the claims whose data a reclaim would destroy; empty if there are none, or the user accepts it."""
+    """Name the data that a reclaim would destroy; empty if there is none, or the user accepts it."""
     volumes = facts.spot_volumes.volumes if facts.spot_volumes else ()
-    claims = sorted({volume.claim for volume in volumes if volume.lost is None})
-    if not claims or has_consent(None, pool.spec):
+    at_risk = [volume for volume in volumes if volume.lost is None]
+    if not at_risk or has_consent(None, pool.spec):
         return ""
     return (
-        f"a reclaim of a spot instance destroys the local volume of claim {abbreviate_list(claims, 2)}; "
+        f"a reclaim of a spot instance destroys {_describe(at_risk)}; "
         "move the data to a cloud disk, or to a pool without spot instances"
     )
+
+
+def _describe(volumes: Sequence[SpotVolume]) -> str:
+    claims = sorted({volume.claim for volume in volumes if volume.claim})
+    paths = sorted({volume.name for volume in volumes if not volume.claim})
+    kinds = (("the local volume of claim", claims), ("the hostPath", paths))
+    return " and ".join(f"{kind} {abbreviate_list(items, 2)}" for kind, items in kinds if items)

@@ -597,7 +597,7 @@ def test_a_recovery_to_before_its_volume_does_not_cost_a_broken_worker_its_disk(
 
 
 @pytest.mark.parametrize("has_other_volumes", [True, False])
-def test_a_worker_that_broke_during_an_outage_is_held_if_the_cluster_has_local_volumes(
+def test_a_worker_that_broke_during_an_outage_is_held_if_its_volume_is_newer_than_the_backup(
     monkeypatch, has_other_volumes
 ):
     with start(POOL) as stage:
@@ -610,7 +610,7 @@ def test_a_worker_that_broke_during_an_outage_is_held_if_the_cluster_has_local_v
         stage.pass_time(300)
         recover(stage, monkeypatch, Forget.MASTERS)
         stage.run(45 * MINUTE)
-        assert stage.loop.memory.held == ((hosts[0].id,) if has_other_volumes else ())
+        assert stage.loop.memory.held == (hosts[0].id,)
         assert len(stage.sound(POOL)) == 3
 
 
@@ -630,13 +630,20 @@ def test_a_worker_that_broke_during_an_outage_stays_held_when_the_other_local_vo
         assert stage.loop.memory.held == (broken.id,)
 
 
-def test_a_worker_without_data_that_breaks_after_a_recovery_is_repaired(monkeypatch):
+@pytest.mark.parametrize("was_deleted_by_a_user", [True, False])
+def test_a_worker_that_breaks_after_a_recovery_is_wiped_only_if_its_volume_was_deleted_before(
+    monkeypatch, was_deleted_by_a_user
+):
     with start(POOL) as stage:
         stage.run(15 * MINUTE)
         del stage.cluster.workloads["db"]
         host = stage.cluster.workers(POOL)[0]
         lose_volume(stage, host)
+        if was_deleted_by_a_user:
+            stage.run(65 * MINUTE)
         recover(stage, monkeypatch, Forget.MASTERS)
         stage.happen([Breaks(60, 1, StepKind.REPLACE_SYSTEM_DISK, Part.KUBELET)])
         stage.run(45 * MINUTE)
-        assert (stage.loop.memory.held, host.works) == ((), True)
+        assert (stage.loop.memory.held, host.works) == (
+            ((), True) if was_deleted_by_a_user else ((host.id,), False)
+        )

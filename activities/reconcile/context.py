@@ -36,6 +36,7 @@ from wdrip.planning.facts.blockers import (
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.credentials import forget_denied_attempts
 from wdrip.planning.facts.known_machines import retain_workers
+from wdrip.planning.facts.local_data import mark_restored
 from wdrip.planning.facts.symptoms import refresh_memory
 from wdrip.planning.facts.system_events import cloud_blockers
 from wdrip.planning.gates.pause import pause_blockers, record_pauses
@@ -237,7 +238,8 @@ def _prepare_memory(loaded: LoadedMemory, task: Task, notes: list[str]) -> Memor
         memory = memory.model_copy(update={"first_seen": {}})
         notes.append("a stale copy of the reconciliation state was read; all grace periods restart")
     if task.forget is Forget.ALL:
-        memory = Memory()
+        # The replaced machines may be held for their data, which only the memory still knows.
+        memory = Memory(local_data=mark_restored(memory))
     elif task.forget is Forget.MASTERS:
         memory = retain_workers(memory)
     return memory.record_new(task.attempts)

@@ -89,7 +89,7 @@ def describe(world: World) -> str:
     """Return what exists of the world's only cluster, without times and its uid."""
     (record,), cluster = world.index.values(), world.cluster
     parts = [
-        record.model_dump(exclude={"created", "updated"}),
+        record.model_dump(exclude={"created", "updated", "revision"}),
         [(owner.epoch, owner.installation) for owner in world.owners.values()],
         (world.secrets, world.objects, world.stacks, world.backends, world.machines, world.schedules),
         (cluster.members, cluster.nodes, cluster.backends, cluster.master_set, cluster.pools),

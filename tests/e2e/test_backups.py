@@ -101,7 +101,7 @@ def cluster(stack: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[
     stack.admin.clear_faults()
     listed = cluster.listed()
     stack.wdrip("delete", "-n", NAME, "--keep-backups", "--yes", "--wait")
-    assert cluster.listed() == listed
+    assert list(cluster.listed().items())[1:] == list(listed.items()), "the delete adds a last backup"
 
 
 @pytest.fixture(scope="module")

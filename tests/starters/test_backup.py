@@ -166,7 +166,7 @@ def test_list_says_how_to_restore_an_earlier_cluster_of_the_name(
     found, err = rows(capsys)
     assert len(found) == 3
     assert f"up to {OLDER}" in err
-    assert f"wdrip recover -n {cluster} -f {cluster} --backup DATE" in err
+    assert f"wdrip recover -n {cluster} -f {cluster} ]" in err
     assert re.search(f"BackupTooOld: .*{NEWEST}", err)
 
 

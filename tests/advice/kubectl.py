@@ -13,6 +13,13 @@ def find_command(message: str) -> str:
     return command
 
 
+def release(stage: WorkloadStage, message: str) -> None:
+    """Give the machine that the message's `wdrip release` names the tag which that command sets."""
+    ((cluster, machine),) = re.findall(r"`wdrip release (\S+) (\S+)`", message)
+    assert (cluster, machine in stage.cluster.hosts) == (stage._record().name, True)
+    stage.cluster.released.add(machine)
+
+
 def list_data(stage: WorkloadStage) -> set[tuple[str, str]]:
     """Return the machine and the claim of each local volume."""
     cluster = stage.cluster

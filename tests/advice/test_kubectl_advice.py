@@ -71,25 +71,33 @@ def follow(stage: WorkloadStage, message: str, improved: Callable[[], object]) -
 
 
 def replace_as_advised(stage: WorkloadStage, pool: str = POOL) -> set[str]:
-    """Delete the advised Node, and require that a working machine takes the place of its machine."""
+    """Delete the advised Node, and require that a working machine takes the place of its machine.
+
+    No data may be lost. Return the claims whose machine is held, as the advice must say.
+    """
     message = await_advice(stage, "kubectl delete node")
     host = stage.cluster._host_named(kubectl.find_command(message).split()[-1])
     known = set(stage.cluster.hosts)
 
     def is_replaced() -> bool:
-        return host.id not in stage.cluster.hosts and any(one.id not in known for one in stage.sound(pool))
+        held = {action.subject for action in stage.loop.memory.actions_needed}
+        has_left = host.id in held or host.id not in stage.cluster.hosts
+        return has_left and any(one.id not in known for one in stage.sound(pool))
 
-    return follow(stage, message, is_replaced)
+    assert not follow(stage, message, is_replaced)
+    claims = {claim for machine, claim in list_data(stage) if machine == host.id}
+    assert ("holds it" in message) == bool(claims) == (host.id in stage.cluster.hosts)
+    return claims
 
 
-@pytest.mark.parametrize(("with_data", "lost"), [(1, 0), (3, 1)], ids=["one has data", "all have data"])
-def test_a_circuit_breaker_names_the_machine_with_the_least_data_and_that_data(start, with_data, lost):
+@pytest.mark.parametrize(("with_data", "held"), [(1, 0), (3, 1)], ids=["one has data", "all have data"])
+def test_a_circuit_breaker_names_the_machine_with_the_least_data(start, with_data, held):
     stage = start(1, 3, on_workers=with_data)
     break_kubelets(stage, 1, 2)
-    assert len(replace_as_advised(stage)) == lost
+    assert len(replace_as_advised(stage)) == held
 
 
-def test_the_advice_for_a_disrupted_zone_names_the_volume_that_it_deletes(start):
+def test_the_advice_for_a_disrupted_zone_says_that_a_machine_with_data_is_held(start):
     stage = start(1, 6, on_workers=6)
     break_kubelets(stage, 1, 4)
     assert "zone" in await_advice(stage, "kubectl delete node")
@@ -162,23 +170,22 @@ def test_the_advised_release_of_a_machine_without_a_node_deletes_only_the_data_t
     assert lost in message
     assert len(stage.sound(pool)) == 3
     (held,) = (event for event in stage.loop.stalls.events if event.reason == "MachineHeld")
-    assert "delete the machine in the ECS console" in held.message
+    assert "`wdrip release " in held.message
 
 
 @pytest.mark.parametrize("pool", ["", POOL], ids=["masters", "pool"])
-def test_deleting_a_held_machine_without_a_node_as_advised_ends_the_hold_and_nothing_else(start, pool):
+def test_releasing_a_held_machine_without_a_node_as_advised_ends_the_hold_and_nothing_else(start, pool):
     stage = start(1, 3, on_workers=3) if pool else start(3, 0, on_masters=3)
     lose_nodes(stage, 1, 2)
     stage.judge.count_loss(stage._release_if_advised())
     stage.run(30 * MINUTE)
     (held,) = (event for event in stage.loop.stalls.events if event.reason == "MachineHeld")
     before = list_data(stage)
-    stage.judge.count_loss(stage.cluster.hosts.pop(held.subject))
-    others = set(stage.cluster.hosts)
+    others = set(stage.cluster.hosts) - {held.subject}
+    kubectl.release(stage, held.message)
     stage.run(15 * MINUTE)
     (lost,) = (claim for machine, claim in before if machine not in stage.cluster.hosts)
-    # The volumes of a former master are located through its Node.
-    assert (lost if pool else "it may have local data") in held.message
+    assert lost in held.message
     assert (stage.cluster.hosts.keys(), len(stage.sound(pool))) == (others, 3)
     assert [alert for alert in stage.loop.stalls.alerts.open if alert.problem.reason == "MachineHeld"] == []
 
@@ -201,7 +208,7 @@ def test_a_master_whose_etcd_data_differs_is_replaced_as_advised(start, monkeypa
         "activities.observation.cluster.compare_members", lambda *_: tuple(ids & stage.cluster.members.keys())
     )
     assert len(replace_as_advised(stage, "")) == 1
-    assert wrong.id not in stage.cluster.hosts
+    assert wrong not in stage.cluster.masters()
 
 
 def test_consent_deletes_only_the_data_that_the_hold_names(start):
@@ -230,27 +237,24 @@ def test_a_node_that_a_finalizer_holds_is_removed_as_advised(start):
     stage.happen([Finalizers(0), DeletesNode(0, 2)])
     stage.judge.count_loss(host)
     message = await_advice(stage, "kubectl patch node")
-    assert "local volumes" in message
     assert not follow(
         stage, message, lambda: host.id not in stage.cluster.hosts and len(stage.sound(POOL)) == 2
     )
 
 
-def test_a_protected_pool_is_deleted_as_advised_with_the_volumes_that_it_mentions(start):
+def test_a_protected_pool_is_deleted_as_advised_except_for_its_data(start):
     stage = start(1, 2, on_workers=1)
     stage.patch_pool({"deletionProtection": True})
     stage.happen([PoolDeleted(0)])
     message = await_advice(stage, "kubectl patch nodepool")
-    assert "its machines and their local volumes" in message
-    kubectl.run(stage, kubectl.find_command(message))
+    assert not follow(stage, message, lambda: len(stage.cluster.workers(POOL)) == 1)
+    kubectl.run(stage, kubectl.find_command(await_advice(stage, "kubectl annotate node")))
     stage.run(20 * MINUTE, until=lambda: POOL not in stage.cluster.pool_objects)
     assert list(stage.cluster.hosts.values()) == stage.cluster.masters()
 
 
 @pytest.mark.parametrize("differing", [1, 2], ids=["one differs", "no majority"])
-def test_status_says_that_replacing_a_master_with_other_data_deletes_its_volumes(
-    start, monkeypatch, differing
-):
+def test_a_master_with_other_data_is_replaced_as_the_status_advises(start, monkeypatch, differing):
     stage = start(3, 0, on_masters=3)
     wrong = stage.cluster.masters()[1:][:differing]
     nodes = {host.node_name for host in wrong}
@@ -267,20 +271,22 @@ def test_status_says_that_replacing_a_master_with_other_data_deletes_its_volumes
     stage.loop.turn()
     stage.run(90 * MINUTE, until=find_advice)
     (message,) = find_advice()
-    assert "deletes its local volumes" in message
     kubectl.run(stage, kubectl.find_command(message).replace("NAME", wrong[0].node_name))
+    stage.run(30 * MINUTE, until=lambda: len(stage.sound()) == 3 and wrong[0] not in stage.cluster.masters())
+    assert (find_advice(), len(list_data(stage))) == ([], 3)
+    kubectl.release(stage, await_advice(stage, "wdrip release"))
     stage.run(30 * MINUTE, until=lambda: not stage.unfinished())
-    assert (stage.unfinished(), find_advice(), len(list_data(stage)) >= 2) == ("", [], True)
-    assert wrong[0].id not in stage.cluster.hosts
+    assert (stage.unfinished(), wrong[0].id in stage.cluster.hosts) == ("", False)
 
 
-def test_stray_machines_are_removed_as_advised_with_the_volumes_that_it_mentions(start):
-    stage = start(1, 1, on_workers=1)
+def test_stray_machines_are_removed_as_advised_unless_they_have_data(start):
+    stage = start(1, 2, on_workers=1)
+    database, _ = stage.cluster.workers(POOL)
     stage.run(MINUTE)
     del stage.cluster.pool_objects[POOL]
     stage.cluster._record_requests()
     stage.run(10 * MINUTE)
-    assert "with their local volumes" in stage.loop.decision.message
-    stage.happen([Workers(0, 1), PoolDeleted(400)])
+    assert "those without local data" in stage.loop.decision.message
+    stage.happen([Workers(0, 2), PoolDeleted(400)])
     stage.run(20 * MINUTE)
-    assert not stage.cluster.workers(POOL)
+    assert stage.cluster.workers(POOL) == [database]

@@ -18,8 +18,8 @@ SCENARIOS: dict[tuple[str, str], tuple[int, list[str]]] = {
     ("wdrip/planning/facts/advice.py", "kubectl delete"): (
         1,
         [
-            _KUBECTL + "a_circuit_breaker_names_the_machine_with_the_least_data_and_that_data",
-            _KUBECTL + "the_advice_for_a_disrupted_zone_names_the_volume_that_it_deletes",
+            _KUBECTL + "a_circuit_breaker_names_the_machine_with_the_least_data",
+            _KUBECTL + "the_advice_for_a_disrupted_zone_says_that_a_machine_with_data_is_held",
             _KUBECTL + "a_stopped_machine_that_does_not_start_is_replaced_as_advised",
             _KUBECTL + "three_masters_with_broken_kubelets_are_replaced_one_by_one_as_advised",
             _KUBECTL + "broken_machines_are_replaced_if_the_advice_is_followed_for_all_at_once",
@@ -28,9 +28,13 @@ SCENARIOS: dict[tuple[str, str], tuple[int, list[str]]] = {
     ),
     ("wdrip/planning/etcd/consistency.py", "kubectl delete"): (
         2,
-        [_KUBECTL + "status_says_that_replacing_a_master_with_other_data_deletes_its_volumes"],
+        [_KUBECTL + "a_master_with_other_data_is_replaced_as_the_status_advises"],
     ),
-    ("wdrip/planning/workloads/volumes.py", "kubectl annotate"): (
+    ("wdrip/planning/workloads/consent.py", "wdrip release"): (
+        1,
+        [_KUBECTL + "releasing_a_held_machine_without_a_node_as_advised_ends_the_hold_and_nothing_else"],
+    ),
+    ("wdrip/planning/workloads/consent.py", "kubectl annotate"): (
         1,
         [_KUBECTL + "consent_deletes_only_the_data_that_the_hold_names"],
     ),
@@ -44,7 +48,7 @@ SCENARIOS: dict[tuple[str, str], tuple[int, list[str]]] = {
     ),
     ("wdrip/planning/pools/scale.py", "kubectl patch"): (
         1,
-        [_KUBECTL + "a_protected_pool_is_deleted_as_advised_with_the_volumes_that_it_mentions"],
+        [_KUBECTL + "a_protected_pool_is_deleted_as_advised_except_for_its_data"],
     ),
     ("wdrip/planning/events/messages.py", "wdrip approve"): (
         1,

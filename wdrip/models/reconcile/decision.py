@@ -53,8 +53,6 @@ class Target(_Model):
     """The replacement Nodes, in the order of `instance_ids`. Each inherits the old Node's user-set labels."""
     rollout: bool = Field(False, exclude_if=lambda rollout: not rollout)
     """True if `instance_ids` are removed only because they are outdated."""
-    ordered: bool = Field(False, exclude_if=lambda ordered: not ordered)
-    """Unused."""
     ignores_pinned: bool = Field(False, exclude_if=lambda ignores: not ignores)
     """True if the drain proceeds although some pods can run on no other Node. See `Change.ignores_nodes`."""
     held_for: str = Field("", exclude_if=lambda volumes: not volumes)

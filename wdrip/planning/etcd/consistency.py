@@ -98,8 +98,7 @@ def describe_data_difference(
     if len(names) > 1:
         return (
             f"the data of {' and '.join(names)} differs, and there is no majority; compare them with "
-            "`etcdctl get --consistency=s`, then `kubectl delete node NAME` replaces the wrong master and "
-            "deletes its local volumes"
+            "`etcdctl get --consistency=s`, then `kubectl delete node NAME` replaces the wrong master"
         )
-    advice = advice or f"`kubectl delete node {names[0]}` replaces that machine and deletes its local volumes"
+    advice = advice or f"`kubectl delete node {names[0]}` replaces that machine"
     return f"the data of {names[0]} differs from that of the other members; {advice}"

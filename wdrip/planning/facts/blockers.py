@@ -133,7 +133,7 @@ def finalizer_blocker(nodes: Sequence[str], finalizers: Sequence[str]) -> Obstac
     patch = '{"metadata":{"finalizers":null}}'
     message = (
         f"finalizer {abbreviate_list(finalizers)} holds Node {abbreviate_list(nodes, 1)}; "
-        "check its controller, or give up local volumes with "
+        "check its controller, or remove the finalizer with "
         f"`kubectl patch node {nodes[0]} --type merge -p '{patch}'`"
     )
     return Obstacle(reason=Reason.NODE_TERMINATING, message=message)

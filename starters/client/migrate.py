@@ -30,7 +30,7 @@ from wdrip.models.cluster.record import ClusterRecord, Phase
 from wdrip.models.cluster.reference import ClusterRef
 from wdrip.models.cluster.requests import DeleteRequest, ScaleRequest
 from wdrip.models.reconcile.memory import Memory, Outcome, latest_attempts
-from workflows.cluster.state import MAX_ATTEMPTS, ClusterState, ReconcileState, Retiring
+from workflows.cluster.state import MAX_ATTEMPTS, ClusterState, MachinesToRetire, ReconcileState
 
 _RECORD_ACTIVITIES = frozenset({"claim_name", "save_record"})
 """Activities whose input is the index entry."""
@@ -196,7 +196,9 @@ class _History:
             if ended.initiated_event_id in self._recoveries:
                 old = _read_field(ended.result, "old")
                 attempt_id = self._recoveries[ended.initiated_event_id]
-                self._retiring = Retiring(attempt_id=attempt_id, instance_ids=tuple(old)) if old else None
+                self._retiring = (
+                    MachinesToRetire(attempt_id=attempt_id, instance_ids=tuple(old)) if old else None
+                )
         elif event.HasField("workflow_execution_update_accepted_event_attributes"):
             update = event.workflow_execution_update_accepted_event_attributes.accepted_request.input
             self._on_update(update.name, update.args)

@@ -85,17 +85,17 @@ from wdrip.clients.temporal.requirements import (
     require_server_version,
 )
 from wdrip.clients.temporal.worker_deployment import (
-    advertise_features,
     describe_deployment,
     live_workers,
     open_workflows,
     set_current_version,
+    set_storage_format,
 )
 from wdrip.errors import WdripError
 from wdrip.log_format import apply_log_format
+from wdrip.models.base.stored import STORAGE_FORMAT
 from wdrip.models.config.provider import WdripConfig
 from wdrip.names import Queue
-from wdrip.planning.worker_versions import features
 from wdrip.planning.worker_versions.plan import (
     StartupDecision,
     decide_startup,
@@ -340,7 +340,7 @@ async def check_versions(client: Client, build: str) -> tuple[StartupDecision, l
     if decision.make_current:
         await set_current_version(client, deployment, build)
     if deployment.version(build) is not None:
-        await advertise_features(client, build, features.SUPPORTED)
+        await set_storage_format(client, build, STORAGE_FORMAT)
     if not deployment.current:
         return decision, []
     return decision, describe_stranded(list_version_uses(deployment, workers, await open_workflows(client)))

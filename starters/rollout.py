@@ -23,7 +23,7 @@ _build_id = click.option(
 _force = click.option(
     "--force",
     is_flag=True,
-    help="Move a cluster even if wdrip cannot tell which features it uses, and ignore deleted clusters.",
+    help="Return to an older storage format if only the backups of deleted clusters use the newer one.",
 )
 
 
@@ -32,7 +32,7 @@ def command() -> None:
     """Move the clusters gradually to another version of wdrip, or roll back.
 
     Workers of both versions run during the rollout. A cluster moves between two steps: a step ends on the
-    version on which it began. No cluster moves to a version that lacks a feature which it uses.
+    version on which it began. No cluster moves to a version with an older storage format.
     """
 
 
@@ -102,22 +102,21 @@ def undo(build_id: str, force: bool) -> int:
 
 
 @command.command(name="rescue", short_help="resume clusters whose version has no worker")
-@_force
 @context_option
-def rescue(force: bool) -> int:
+def rescue() -> int:
     """Move clusters to the current version if their own version fails or has no running worker.
 
     If possible, start a worker of the missing version instead: its clusters then continue, and move
     automatically. Clusters that the current version cannot continue are left unchanged, with exit code 1.
     """
-    return asyncio.run(_rescue(force))
+    return asyncio.run(_rescue())
 
 
-async def _rescue(force: bool) -> int:
+async def _rescue() -> int:
     """Move the workflows that are stuck on another version of wdrip, and report on each."""
     from starters.client.worker_versions import rescue as rescue_all
 
-    build, rescued = await rescue_all(await _connect(), force=force)
+    build, rescued = await rescue_all(await _connect())
     if not rescued:
         log(
             "nothing to rescue: no workflow is failing on a non-current version or lacks a worker. If a "
@@ -128,10 +127,8 @@ async def _rescue(force: bool) -> int:
         if result.moved:
             log(f"{workflow.id}: moved to version {build}")
         elif result.blocker:
-            log(
-                f"{workflow.id}: version {build} lacks a feature: the cluster {result.blocker}; start a "
-                f"worker of version {workflow.build_id}, or promote a version with that feature"
-            )
+            remedy = f"start a worker of version {workflow.build_id}, or promote a newer one"
+            log(f"{workflow.id}: {result.blocker}; {remedy}")
         else:
             log(
                 f"{workflow.id}: version {build} cannot continue this workflow; start a worker of "

@@ -191,7 +191,7 @@ PARTS = {
     "install": Part("install.sh, a build on arm64, compose with its .env, actionlint", 5, ("tests/deploy",)),
     "deployment": Part("Temporal on PostgreSQL, the worker's image", 25, _e2e("deployment")),
     "migrate": Part("a cluster of wdrip 0.2.0", 10, _e2e("migrate")),
-    "rollout": Part("clusters of 0.3.0 to 0.5.0 move to this code and back", 35, _e2e("released"), _BOTH),
+    "rollout": Part("clusters of 0.3.0 to 0.6.0 move to this code", 35, _e2e("released"), _BOTH),
 }
 
 

@@ -8,13 +8,12 @@ from functools import partial
 from temporalio.client import Client
 from temporalio.service import RPCError, RPCStatusCode
 
-from starters.client.session import load_config
 from starters.client.temporal import PREFLIGHT_SECONDS, is_transient, retry_read, translate_rpc_errors
 from wdrip.clients.temporal.worker_deployment import (
     cancel_workflow_move,
     describe_deployment,
-    get_features,
     get_pinned_build,
+    get_storage_format,
     live_workers,
     move_workflow,
     open_workflows,
@@ -23,15 +22,14 @@ from wdrip.clients.temporal.worker_deployment import (
 )
 from wdrip.errors import InvalidInput
 from wdrip.models.deployment import Deployment, LiveWorker, OpenWorkflow
-from wdrip.planning.worker_versions.features import CREDENTIAL_ROTATION, SUPPORTED, find_blocker
 from wdrip.planning.worker_versions.plan import (
     CLUSTER,
     VersionUse,
+    describe_format_conflict,
     find_clusters_leaving_ramp,
     find_rollback_version,
     find_workflows_to_rescue,
     list_version_uses,
-    missing_features_error,
     version_to_ramp,
 )
 
@@ -68,7 +66,7 @@ class Rescue:
     moved: bool
     """True if the current version has taken it over; otherwise that version cannot continue its history."""
     blocker: str = ""
-    """If no rescue was tried: the cluster's feature that the current version lacks."""
+    """If no rescue was tried: why the current version must not take it over."""
 
 
 async def read_worker_versions(client: Client) -> WorkerVersions:
@@ -91,9 +89,9 @@ async def ramp(client: Client, percentage: float, build_id: str, *, force: bool 
     Raises InvalidInput if there is no suitable version.
     """
     state, build = await _await_target_version(client, build_id, force)
-    # Clusters that drop out of the present ramp return to the current version, which needs their features.
+    # Clusters that drop out of the present ramp return to the current version.
     leaving_ramp = find_clusters_leaving_ramp(state.versions, state.deployment, build, percentage)
-    await _require_features(client, leaving_ramp, state.deployment.current, force)
+    await _require_format(client, state, leaving_ramp, state.deployment.current, force)
     await _change_deployment(client, lambda latest: set_ramping_version(client, latest, build, percentage))
     await _signal_clusters(client)
     return build
@@ -108,15 +106,14 @@ async def promote(client: Client, build_id: str, *, force: bool = False) -> str:
 
 async def _await_target_version(client: Client, build_id: str, force: bool) -> tuple[WorkerVersions, str]:
     """Return the versions and the target's build ID. Retries for a while, because a worker that has just
-    started may not have advertised its features yet."""
+    started may not have stated its storage format yet."""
     deadline = asyncio.get_running_loop().time() + _PROPAGATION_SECONDS
     while True:
         state = await read_worker_versions(client)
         try:
             build = version_to_ramp(state.versions, state.deployment, build_id).version.build_id
             # Check all clusters even for a ramp: only Temporal knows which ones it selects.
-            await _require_features(client, state.clusters, build, force)
-            await _require_recoverable_backups(client, build, force)
+            await _require_format(client, state, state.clusters, build, force)
         except InvalidInput:
             if asyncio.get_running_loop().time() > deadline:
                 raise
@@ -128,81 +125,44 @@ async def _await_target_version(client: Client, build_id: str, force: bool) -> t
 async def undo(client: Client, build_id: str, *, force: bool = False) -> str:
     """End a ramp, or roll back to the previous version. Return the build ID that is current afterwards.
 
-    Raises InvalidInput if there is no such version, it has no worker, or it lacks a feature in use.
+    Raises InvalidInput if there is no such version, it has no worker, or its storage format is older.
     """
     state = await read_worker_versions(client)
     previous = find_rollback_version(state.versions, state.deployment, build_id)
     if previous is None:
         # Only the ramp is undone, and the current version stays.
         leaving_ramp = find_clusters_leaving_ramp(state.versions, state.deployment)
-        await _require_features(client, leaving_ramp, state.deployment.current, force)
-        await _require_recoverable_backups(client, state.deployment.current, force)
+        await _require_format(client, state, leaving_ramp, state.deployment.current, force)
         await _end_ramp(client)
         await _signal_clusters(client)
         return state.deployment.current
-    await _require_features(client, state.clusters, previous.version.build_id, force)
-    await _require_recoverable_backups(client, previous.version.build_id, force)
+    await _require_format(client, state, state.clusters, previous.version.build_id, force)
     await _make_current(client, state.deployment, previous.version.build_id, rollback=True)
     return previous.version.build_id
 
 
-async def _require_features(client: Client, moving: Sequence[OpenWorkflow], build: str, force: bool) -> None:
-    """Raise InvalidInput if a cluster in `moving` may need a feature that version `build` lacks."""
-    if blockers := await _find_blockers(client, moving, build, force):
-        raise missing_features_error(build, blockers)
+async def _require_format(
+    client: Client, state: WorkerVersions, moving: Sequence[OpenWorkflow], build: str, force: bool
+) -> None:
+    """Raise InvalidInput if version `build` has an older storage format than the versions of `moving`.
 
-
-async def _require_recoverable_backups(client: Client, build: str, force: bool) -> None:
-    """Raise InvalidInput if version `build` would misread the backups of a deleted cluster.
-
-    `force` skips the check, because no running cluster depends on it.
+    The current version counts even without clusters, for the backups of deleted ones. `force` ignores those.
     """
-    from wdrip.store.features import list_deleted_rotated_clusters
+    writers = {workflow.build_id for workflow in moving} | {"" if force else state.deployment.current}
+    if conflict := await _find_format_conflict(client, writers, build):
+        raise InvalidInput("--build-id", conflict, "choose a newer version; nothing was changed")
 
-    if force:
-        return
+
+async def _find_format_conflict(client: Client, writers: set[str], build: str) -> str:
+    formats = {build: 0}
     with translate_rpc_errors():
         # During a first ramp, the current version has no build ID.
-        if build and CREDENTIAL_ROTATION in await retry_read(partial(get_features, client, build)):
-            return
-    if deleted := await asyncio.to_thread(list_deleted_rotated_clusters, load_config):
-        reason = (
-            "was deleted after a rotation of its CAs and keys, "
-            "and that version cannot recover its backups correctly (--force ignores them)"
-        )
-        raise missing_features_error(build, dict.fromkeys(deleted, reason))
+        for version in sorted((writers | {build}) - {""}):
+            formats[version] = await retry_read(partial(get_storage_format, client, version))
+    return describe_format_conflict(formats, build)
 
 
-async def _find_blockers(
-    client: Client, workflows: Sequence[OpenWorkflow], build: str, force: bool
-) -> dict[str, str]:
-    """Return, by cluster, why its workflows must not move to `build`.
-
-    `force` ignores clusters whose features cannot be read.
-    """
-    from wdrip.store.features import read_stored_clusters
-
-    moving = [workflow for workflow in workflows if workflow.build_id != build]
-    with translate_rpc_errors():
-        builds = {build, *(workflow.build_id for workflow in moving)} if moving else set()
-        features = {version: await retry_read(partial(get_features, client, version)) for version in builds}
-    # A move can be blocked only if `build` lacks a feature of the workflow's version, or of this command's
-    # version (SUPPORTED). The bucket then shows whether the cluster uses that feature.
-    at_risk = [workflow for workflow in moving if (SUPPORTED | features[workflow.build_id]) - features[build]]
-    if not at_risk:
-        return {}
-    cluster_names = {workflow.cluster for workflow in at_risk}
-    stored = await asyncio.to_thread(read_stored_clusters, load_config, cluster_names)
-    blockers = {}
-    for workflow in at_risk:
-        present, target = features[workflow.build_id], features[build]
-        for cluster in stored[workflow.cluster]:
-            if reason := find_blocker(cluster, present=present, target=target, force=force):
-                blockers[workflow.cluster] = reason
-    return blockers
-
-
-async def rescue(client: Client, *, force: bool = False) -> tuple[str, list[Rescue]]:
+async def rescue(client: Client) -> tuple[str, list[Rescue]]:
     """Move workflows that have no running worker, or that fail on another version, to the current version.
 
     Return that version and each workflow's result. Raises InvalidInput if it has no running worker either.
@@ -213,12 +173,13 @@ async def rescue(client: Client, *, force: bool = False) -> tuple[str, list[Resc
         raise InvalidInput("worker", "no worker of the current version runs", "start one, then try again")
     build = current.version.build_id
     workflows = find_workflows_to_rescue(state.versions, build)
-    blockers = await _find_blockers(client, workflows, build, force)
+    sources = {workflow.build_id for workflow in workflows}
+    blockers = {source: await _find_format_conflict(client, {source}, build) for source in sources}
     slots = asyncio.Semaphore(_MAX_PARALLEL)
 
     async def rescue_one(workflow: OpenWorkflow) -> Rescue:
-        if workflow.cluster in blockers:
-            return Rescue(workflow, moved=False, blocker=blockers[workflow.cluster])
+        if blocker := blockers[workflow.build_id]:
+            return Rescue(workflow, moved=False, blocker=blocker)
         async with slots:
             return Rescue(workflow, await _try_move(client, workflow, build))
 
@@ -248,7 +209,7 @@ async def _make_current(
     await _change_deployment(
         client, lambda latest: set_current_version(client, latest, build, rollback=rollback)
     )
-    # End the ramp last: its clusters must not return to the old version, which may lack their features.
+    # End the ramp last: its clusters must not return to the old version, whose format may be older.
     if deployment.ramping and deployment.ramping != build:
         await _end_ramp(client)
     await _signal_clusters(client)

@@ -1,10 +1,10 @@
-"""A cluster of an earlier release is rolled out to this code and back, and works on each version."""
+"""A cluster of an earlier release is rolled out to this code, which manages and recovers it."""
 
 import json
 import re
 import subprocess
 import sys
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from typing import NamedTuple
 
 import pytest
@@ -23,7 +23,6 @@ from wdrip.clients.oss import Bucket
 from wdrip.package import NEWEST_VERSION
 from wdrip.store.backup_secrets import BackupSecrets
 from wdrip.store.backups import BackupStore
-from wdrip.store.delta_maintenance import delete_all_deltas
 from wdrip.store.deltas import decode_lineage, list_deltas
 
 pytestmark = [pytest.mark.machines, pytest.mark.long, pytest.mark.timeout(2400)]
@@ -37,7 +36,7 @@ def own_stack(tmp_path):
     """A stack without a worker. It is not shared: a rollout moves every cluster of the namespace."""
     stack = Stack(tmp_path)
     try:
-        # `rollout undo` goes to a version that Temporal saw earlier, so it must not see this code's yet.
+        # A rollout goes to a version that Temporal saw later, so it must not see this code's yet.
         stack.environment["WDRIP_BUILD_ID"] = "setup"
         stack.wdrip("up")
         del stack.environment["WDRIP_BUILD_ID"]
@@ -108,10 +107,12 @@ class Version:
         self.wdrip("status", CLUSTER, "--wait", "--timeout", "600")
 
 
+def assert_no_rollback(stack):
+    assert "does not know storage format" in stack.wdrip("rollout", "undo", fails=2).err
+
+
 @pytest.mark.parametrize(("release", "version"), [("92e35f4", "0.3.0"), ("72638737", "0.4.0")])
-def test_a_cluster_of_the_release_is_rolled_out_to_this_code_and_back(
-    own_stack, tmp_path_factory, release, version
-):
+def test_a_cluster_of_the_release_is_rolled_out_to_this_code(own_stack, tmp_path_factory, release, version):
     stack, kubeconfig = own_stack, own_stack.home / "kubeconfig"
     stack.build()
     old = Version(stack, unpack(release, tmp_path_factory.mktemp("released")))
@@ -134,30 +135,13 @@ def test_a_cluster_of_the_release_is_rolled_out_to_this_code_and_back(
             new.scale_pool(kubeconfig, 1)
             assert len(machines(stack, CLUSTER)) == 2
             new.wdrip("backup", "verify", CLUSTER, "--backup", old_backup)
-            if version == "0.4.0":
-                # It stays on: the release's snapshots must work even if a user forgets to turn it off.
-                new.wdrip("backup", "policy", CLUSTER, "--set", "continuous=true")
-                new.wdrip("backup", CLUSTER)
-                await_recorded(LiveCluster(stack, kubeconfig, CLUSTER))
-            new_backup = new.json("backup", CLUSTER)["date"]
-            new.wdrip("rollout", "status", "-w", "--timeout", "600")
-            new.move_cluster(old_build, "undo")
-            stack.until(lambda: new.versions()[new_build]["mayStop"], 600, "this version to be drained")
-
-        # The release alone reads what this code has stored, and removes the machine that it has made.
-        old.wdrip("backup", "verify", CLUSTER, "--backup", new_backup)
-        old.scale_pool(kubeconfig, 0)
-        old.wdrip("backup", "verify", CLUSTER, "--backup", old.json("backup", CLUSTER)["date"])
-        assert len(machines(stack, CLUSTER)) == 1
-        after = old.json("get", CLUSTER)
-        assert (after["uid"], after["machines"][0]) == (created["uid"], created["machines"][0])
-        assert {"GrowPools", "ShrinkPool"} <= {
-            item["what"] for item in old.json("get", "-r", "operations", "-n", CLUSTER)["items"]
-        }
-        assert "by the release" in stack.kubectl(kubeconfig, "get", "configmap", "before", "-o", "yaml")
-        old.wdrip("delete", "-n", CLUSTER, "--delete-backups", "--yes", "--wait")
-    # 0.4.0 does not know the deltas, so a user has to delete them.
-    delete_all_deltas(Bucket(stack.provider), CLUSTER)
+            new.wdrip("backup", "verify", CLUSTER, "--backup", new.json("backup", CLUSTER)["date"])
+            assert_no_rollback(stack)
+            new.scale_pool(kubeconfig, 0)
+            after = new.json("get", CLUSTER)
+            assert (after["uid"], after["machines"][0]) == (created["uid"], created["machines"][0])
+            assert "by the release" in stack.kubectl(kubeconfig, "get", "configmap", "before", "-o", "yaml")
+            new.wdrip("delete", "-n", CLUSTER, "--delete-backups", "--yes", "--wait")
     assert_nothing_left(stack, CLUSTER)
 
 
@@ -238,7 +222,7 @@ def assert_recovers(cluster, version, point):
     assert len(reach_by_name(cluster)) == 2
 
 
-def test_0_5_0_and_this_code_recover_each_others_deltas_to_a_point_in_time(own_stack, tmp_path_factory):
+def test_this_code_recovers_the_deltas_of_0_5_0_to_a_point_in_time(own_stack, tmp_path_factory):
     stack = own_stack
     stack.build(NEWEST_VERSION)
     old = Version(stack, unpack("90b5f5c8", tmp_path_factory.mktemp("released")))
@@ -255,17 +239,47 @@ def test_0_5_0_and_this_code_recover_each_others_deltas_to_a_point_in_time(own_s
             new.move_cluster(new_build, "promote", "--build-id", new_build)
             assert_takes_over(cluster, new)
             assert_recovers(cluster, new, old_point)
-            new_point = record_point(cluster, new, "new")
-            assert new_point.has_lineage
-            assert new_point.secrets.keys() == {"old-edited", "old-deleted", "new-edited", "new-deleted"}
-            new.wdrip("rollout", "status", "-w", "--timeout", "600")
-            new.move_cluster(old_build, "undo")
-            stack.until(lambda: new.versions()[new_build]["mayStop"], 600, "this version to be drained")
+            assert record_point(cluster, new, "new").has_lineage
+            new.wdrip("delete", "-n", CLUSTER, "--delete-backups", "--yes", "--wait")
+    assert_nothing_left(stack, CLUSTER)
 
-        assert_takes_over(cluster, old)
-        assert_recovers(cluster, old, new_point)
-        old.wdrip("backup", CLUSTER)
-        old.scale_pool(cluster.kubeconfig, 2)
-        assert len(reach_by_name(cluster)) == 3
-        old.wdrip("delete", "-n", CLUSTER, "--delete-backups", "--yes", "--wait")
+
+def test_a_cluster_of_0_6_0_is_taken_over_during_a_step_and_recovered_from_its_deltas(
+    own_stack, tmp_path_factory
+):
+    stack = own_stack
+    stack.build(NEWEST_VERSION)
+    old = Version(stack, unpack("e93c2dc7", tmp_path_factory.mktemp("released")))
+    new = Version(stack, REPOSITORY)
+
+    def list_ids():
+        return {machine["instanceId"] for machine in new.json("get", CLUSTER)["machines"]}
+
+    with ExitStack() as old_worker:
+        old_build = old_worker.enter_context(old.worker())
+        old.wdrip("rollout", "promote", "--build-id", old_build)
+        cluster = create_serving_cluster(stack, old)
+        cluster.kubectl("scale", "masterset", "masterset", "--replicas=3")
+        cluster.await_healthy(3)
+        point, before = record_point(cluster, old, "old"), list_ids()
+
+        with new.worker() as new_build:
+            cluster.kubectl("scale", "nodepool", POOL, "--replicas=2")
+            stack.until(lambda: len(machines(stack, CLUSTER)) == 5, 120, "0.6.0 to launch a worker node")
+            new.move_cluster(new_build, "promote")
+            new.wdrip("rollout", "status", "-w", "--timeout", "600")
+            assert_no_rollback(stack)
+            stack.until(lambda: not new.versions()[old_build]["others"], 600, "the old workflows to end")
+            old_worker.close()
+
+            cluster.await_pool(POOL, 2, JOINED_SECONDS)
+            new.wdrip("status", CLUSTER, "--wait", "--timeout", "600")
+            assert before < list_ids() and len(machines(stack, CLUSTER)) == 5
+            assert cluster.get("masterset", "masterset")["status"]["upToDateReplicas"] == 3
+            assert cluster.get("nodepool", POOL)["status"]["upToDateReplicas"] == 2
+
+            new.wdrip("recover", CLUSTER, "--at", point.at, "--yes")
+            cluster.await_healthy(3)
+            assert read_secrets(cluster) == point.secrets
+            new.wdrip("delete", "-n", CLUSTER, "--delete-backups", "--yes", "--wait")
     assert_nothing_left(stack, CLUSTER)

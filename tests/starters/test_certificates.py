@@ -15,19 +15,14 @@ from tests.starters.conftest import User
 from tests.starters.deployments import until
 from tests.starters.errors import assert_invalid, error_line
 from tests.starters.worker_clients import make_clients
-from tests.wdrip.backup_entries import entry
 from tests.wdrip.security.generations import bundle_when
 from tests.world.change_activities import OLD
 from wdrip import names
-from wdrip.models.backup.index import BackupIndex, Quality
 from wdrip.models.change.rotation import Rotation, RotationPhase, Trust
 from wdrip.models.change.way_back import Release, WayBack
-from wdrip.models.config.provider import WdripConfig
 from wdrip.models.reconcile.memory import CertificateEnd
 from wdrip.planning.masters.certificates import describe_expiry
-from wdrip.planning.worker_versions.features import SUPPORTED, find_blocker
 from wdrip.security.encryption import encrypt_object, load_key
-from wdrip.store.features import read_stored_clusters
 
 __all__ = ["cluster"]
 
@@ -196,16 +191,6 @@ def test_both_generations_of_cas_are_shown_with_their_age_if_the_key_is_there(us
     output = capsys.readouterr()
     assert json.loads(output.out)["authorities"] is None
     assert "the CAs cannot be shown" in output.err
-
-
-def test_rotated_backups_of_an_earlier_cluster_prevent_a_rollback_of_wdrip(user, cluster):
-    index = BackupIndex.of([entry("20260101-0000", Quality.SOUND, name=cluster, trust_serial=3)])
-    user.bucket.put(names.backup_index_key(cluster), index.model_dump_json(by_alias=True).encode())
-    config = WdripConfig.load({"WDRIP_CONFIG": str(user.config)})
-    (stored,) = read_stored_clusters(lambda: config, [cluster])[cluster]
-    assert "uses a rotation" in find_blocker(
-        stored, present=SUPPORTED, target=SUPPORTED - {"credential-rotation"}
-    )
 
 
 def test_the_shell_completes_the_command_its_flags_and_the_cluster(cluster):

@@ -21,7 +21,6 @@ from wdrip.planning.events.problems import list_problems
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.reconcile.decide import Plan
 from wdrip.planning.rotation.dependents import rotation_blockers, update_dependents
-from wdrip.planning.worker_versions.features import SUPPORTED, StoredCluster, find_blocker
 
 TRUST = Trust(serial=2, issuer=2, other=1)
 UPDATE = UPDATE_CREDENTIALS.model_copy(update={"trust": TRUST})
@@ -128,14 +127,3 @@ def test_an_interrupted_rotation_is_announced_even_after_another_change(world, p
     assert problem.reason == Reason.ROTATION_INTERRUPTED
     assert problem.message.endswith(f"`wdrip certificates rotate c1{flag}`")
     assert status_of(facts(record=rotated(phase, change=last))).warnings == [problem.message]
-
-
-def test_a_rotation_prevents_a_rollback_of_wdrip_from_its_request_on():
-    def blocker(cluster) -> str:
-        return find_blocker(
-            StoredCluster(cluster), present=SUPPORTED, target=SUPPORTED - {"credential-rotation"}
-        )
-
-    assert blocker(record(change=change(UPDATE))).startswith("uses")
-    assert blocker(rotated(RotationPhase.STOPPED)).startswith("uses")
-    assert blocker(record(change=change(UPDATE, ChangePhase.STOPPED))) == ""

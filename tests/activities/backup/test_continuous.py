@@ -5,7 +5,6 @@ import re
 import sqlite3
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
-from unittest.mock import Mock
 
 import pytest
 from temporalio.runtime import MetricBuffer, Runtime, TelemetryConfig
@@ -28,18 +27,15 @@ from tests.activities.backup.schedules import schedule
 from tests.deltas import HISTORY, delete, put, write_delta
 from tests.recorded import RecordedCluster, TimedBucket, at
 from tests.wdrip.backup_entries import NO_TIERS
-from tests.wdrip.backup_entries import entry as backup_entry
 from wdrip import names
 from wdrip.errors import PermanentError
-from wdrip.models.backup.index import BackupIndex, DeltaProof
+from wdrip.models.backup.index import DeltaProof
 from wdrip.models.config.backup_policy import BackupPolicy, CopyTarget
 from wdrip.planning.backup.continuous import assess_recording, needs_snapshot
-from wdrip.planning.worker_versions.features import SUPPORTED, find_blocker
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.encryption import encrypt_object, load_key
 from wdrip.store.backups import BackupStore
 from wdrip.store.delta_maintenance import copy_deltas
-from wdrip.store.features import read_stored_clusters
 from wdrip.store.replay import merge_events
 from wdrip.store.timeline import TimelineStore
 
@@ -357,28 +353,3 @@ def test_a_snapshot_below_one_without_a_lineage_begins_a_history(
 
     assert (entry.revision, bool(entry.marker)) == (100, has_marker)
     assert (entry.history != earlier.history) == has_gone_back
-
-
-@pytest.mark.parametrize(
-    ("revision", "since", "is_refused"),
-    [(100, "nothing", False), (101, "nothing", True), (101, "expired", False), (101, "recovered", False)],
-)
-def test_a_rollback_of_wdrip_is_refused_while_it_would_continue_an_abandoned_history(
-    tmp_path, run, record, monkeypatch, revision, since, is_refused
-):
-    harness = continuous_harness(tmp_path, run, record, SecretsBundle.new("token"))
-    first = harness.take("first").model_copy(update={"revision": revision})
-    harness.store.write_entry(first)
-    second = harness.take("second")
-    history = "f" * 16 if since == "recovered" else second.history
-    newest = backup_entry("20990101-0000", name=record.name, cluster_uid=record.uid, history=history)
-    index = BackupIndex.of([newest, second, *([] if since == "expired" else [first])])
-    harness.objects[names.backup_index_key(record.name)] = index.model_dump_json(by_alias=True).encode()
-    monkeypatch.setattr("wdrip.store.features.Bucket", lambda _: harness.cloud.oss)
-    config = Mock(file=Mock(providers=[Mock()]))
-
-    (stored,) = read_stored_clusters(lambda: config, [record.name])[record.name]
-
-    blocker = find_blocker(stored, present=SUPPORTED, target=SUPPORTED - {"abandoned-history"})
-    refusal = "uses backups from before and after etcd went back to older data"
-    assert blocker == (refusal if is_refused else "")

@@ -33,13 +33,6 @@ SCENARIOS: dict[tuple[str, str], tuple[int, list[str]]] = {
             _BACKUPS + "another_backup_is_used_as_advised_if_a_file_of_the_newest_is_lost",
         ],
     ),
-    ("starters/client/worker_versions.py", "--force"): (
-        1,
-        [
-            "tests/starters/test_rollout_features.py"
-            "::test_rotated_backups_of_a_deleted_cluster_allow_a_rollback_only_by_force"
-        ],
-    ),
     ("starters/view/offers.py", "--allow-shared-resources"): (
         1,
         [_FROM_RUNNING + "answer_at_the_terminal_is_not_enough"],
@@ -97,13 +90,6 @@ SCENARIOS: dict[tuple[str, str], tuple[int, list[str]]] = {
     ("wdrip/planning/recovery/plan.py", "--at"): (
         1,
         [_EARLIER + "of_several_earlier_clusters_the_last_is_meant_and_a_time_selects_another"],
-    ),
-    ("wdrip/planning/worker_versions/features.py", "--force"): (
-        1,
-        [
-            "tests/starters/test_rollout_features.py"
-            "::test_cluster_whose_entry_cannot_be_read_goes_back_only_by_force"
-        ],
     ),
     ("wdrip/security/kubeconfig.py", "--merge"): (
         1,

@@ -6,13 +6,11 @@ import pytest
 
 from tests.wdrip.models.files.samples import CLUSTER, cluster
 from tests.wdrip.models.schemas import accepts, schema_of
-from tests.wdrip.planning.worker_versions.clusters import cluster as stored_cluster
 from wdrip.errors import InvalidInput
 from wdrip.models.api.node_pool import NodePoolSpec
 from wdrip.models.api.resources import node_pool_crd
 from wdrip.models.cluster.digests import pool_digest
 from wdrip.models.config.disk import Disk
-from wdrip.planning.worker_versions.features import SUPPORTED, find_blocker
 
 SCHEMA = schema_of(node_pool_crd())["properties"]["spec"]
 OLD = dict.fromkeys(["100", "100G", "100GB", "100GiB"], "100G")
@@ -62,11 +60,3 @@ def test_only_a_system_disk_is_limited_to_its_range(size):
     assert not accepts(SCHEMA, pool("disk", size))
     with pytest.raises(InvalidInput, match="20G to 2048G"):
         NodePoolSpec.read(pool("disk", size))
-
-
-@each_field
-@pytest.mark.parametrize("size", OLD | NEW)
-def test_only_a_new_spelling_in_a_pool_prevents_a_rollback(field, size):
-    older = SUPPORTED - {"pool-disk-size-units"}
-    blocker = find_blocker(stored_cluster(pool(field, size)), present=SUPPORTED, target=older)
-    assert bool(blocker) == (size in NEW)

@@ -1,8 +1,8 @@
 """wdrip's Worker Deployment in Temporal: its versions, and which of them receives new workflows."""
 
 import asyncio
-import json
-from collections.abc import Awaitable, Callable, Collection
+import re
+from collections.abc import Awaitable, Callable
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, TypeVar
 
@@ -47,8 +47,9 @@ _CALL_TIMEOUT = timedelta(seconds=10)
 _MAX_POLL_INTERVAL = timedelta(seconds=75)
 """A worker polls at least this often: a long poll takes up to 60 s (SDK), the rest is for slow networks."""
 
-_FEATURES = "features"
-"""Key in a version's metadata."""
+_METADATA_KEY = "features"
+"""Where a version states its storage format. The command of 0.6.0 reads this key too, and refuses to move
+clusters to a version that lacks an entry, so it cannot roll them back either."""
 
 _Response = TypeVar("_Response")
 
@@ -117,8 +118,8 @@ async def describe_deployment(client: "Client") -> Deployment:
     )
 
 
-async def get_features(client: "Client", build_id: str) -> frozenset[str]:
-    """Return the features that a version advertises. Raises RPCError."""
+async def get_storage_format(client: "Client", build_id: str) -> int:
+    """Return a version's storage format; 0 if it has stated none, as up to 0.6.0. Raises RPCError."""
     request = DescribeWorkerDeploymentVersionRequest(
         namespace=client.namespace,
         deployment_version=WorkerDeploymentVersion(deployment_name=names.DEPLOYMENT, build_id=build_id),
@@ -127,26 +128,20 @@ async def get_features(client: "Client", build_id: str) -> frozenset[str]:
     response = await _call_until_not_busy(
         lambda: service.describe_worker_deployment_version(request, timeout=_CALL_TIMEOUT)
     )
-    if response is None:
-        return frozenset()
-    entries = response.worker_deployment_version_info.metadata.entries
-    if _FEATURES not in entries:
-        return frozenset()
-    try:
-        return frozenset(map(str, json.loads(entries[_FEATURES].data)))
-    except (ValueError, TypeError):
-        return frozenset()
+    entries = response.worker_deployment_version_info.metadata.entries if response else {}
+    found = _METADATA_KEY in entries and re.search(rb"storage-format-(\d+)", entries[_METADATA_KEY].data)
+    return int(found[1]) if found else 0
 
 
-async def advertise_features(client: "Client", build_id: str, features: Collection[str]) -> None:
-    """Record the features of an existing version, unless they are already recorded. Raises RPCError."""
-    if await get_features(client, build_id) == set(features):
+async def set_storage_format(client: "Client", build_id: str, number: int) -> None:
+    """Record the storage format of an existing version, unless it is recorded. Raises RPCError."""
+    if await get_storage_format(client, build_id) == number:
         return
-    payload = Payload(metadata={"encoding": b"json/plain"}, data=json.dumps(sorted(features)).encode())
+    payload = Payload(metadata={"encoding": b"json/plain"}, data=b'["storage-format-%d"]' % number)
     request = UpdateWorkerDeploymentVersionMetadataRequest(
         namespace=client.namespace,
         deployment_version=WorkerDeploymentVersion(deployment_name=names.DEPLOYMENT, build_id=build_id),
-        upsert_entries={_FEATURES: payload},
+        upsert_entries={_METADATA_KEY: payload},
         identity=client.identity,
     )
     service = client.workflow_service

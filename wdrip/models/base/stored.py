@@ -12,6 +12,10 @@ from pydantic import BaseModel, ConfigDict, ValidationError
 
 from wdrip.errors import PermanentError
 
+STORAGE_FORMAT = 7
+"""Raise it once between two releases if the last release would mishandle what this code stores. Clusters
+move to a version of the same or a higher format, and never to a lower one."""
+
 
 class Stored(BaseModel):
     """A document in the bucket, or part of one. Unknown fields are preserved and written back."""

@@ -222,14 +222,14 @@ def find_clusters_leaving_ramp(
     ]
 
 
-def missing_features_error(build: str, blockers: Mapping[str, str]) -> InvalidInput:
-    """Return the error that rejects a move. `blockers` has a reason for each cluster, e.g. `uses …`."""
-    listed = [f"cluster {name} {why}" for name, why in sorted(blockers.items())[:MAX_LISTED]]
-    more = f", and {len(blockers) - MAX_LISTED} more" if len(blockers) > MAX_LISTED else ""
-    return InvalidInput(
-        "--build-id",
-        f"version {build} lacks a feature: {', '.join(listed)}{more}",
-        "choose a version with that feature; nothing was changed",
+def describe_format_conflict(formats: Mapping[str, int], target: str) -> str:
+    """Say why clusters cannot move to `target` from the other versions in `formats`; empty if they can."""
+    newest = max(formats, key=formats.__getitem__)
+    if formats[target] >= formats[newest]:
+        return ""
+    return (
+        f"version {target} does not know storage format {formats[newest]}, which version {newest} writes, "
+        "and could lose data"
     )
 
 

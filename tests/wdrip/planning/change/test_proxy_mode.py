@@ -30,7 +30,6 @@ from wdrip.planning.change.proxy_mode import count_turns_left
 from wdrip.planning.change.sequencer import plan_stage
 from wdrip.planning.create.proxy_modes import describe_deprecation, why_version_lacks
 from wdrip.planning.facts.control_plane import ControlPlane
-from wdrip.planning.worker_versions.features import SUPPORTED, StoredCluster, find_blocker
 
 NFTABLES = {"network.mode": "nftables"}
 
@@ -132,28 +131,13 @@ def test_every_later_change_first_completes_a_switch_that_was_left_unsettled():
     assert kinds(apply(stopped)) == "SwitchProxyMode SettleProxyMode"
 
 
-def test_cluster_whose_mode_was_changed_does_not_move_to_a_version_without_that_feature():
-    def blocker(record):
-        return find_blocker(
-            StoredCluster(record), present=SUPPORTED, target=SUPPORTED - {"proxy-mode-change"}
-        )
-
-    assert not blocker(cluster())
-    for record in (Switching().record, carry_out(cluster(), apply(cluster(), NFTABLES))):
-        assert blocker(record) == "uses a change of network.mode"
-
-
 def test_change_that_stops_before_the_switch_leaves_nothing_to_complete():
-    def blocker(record):
-        target = SUPPORTED - {"proxy-mode-change"}
-        return find_blocker(StoredCluster(record), present=SUPPORTED, target=target)
 
     first = ChangeStage(kind=StageKind.UPDATE_STACK, title="Update the stack")
     stages = [first, *apply(cluster(), NFTABLES).stages]
     begun = begin_change(cluster(), Change(id="a", summary="", started=NOW, stages=stages))
     stopped = stop_change(begun, "failed", NOW)
-    assert apply(stopped).is_empty and not blocker(stopped)
-    assert blocker(begun)
+    assert apply(stopped).is_empty
     assert finish_stage(begun, NOW).has_unsettled_proxy
 
 

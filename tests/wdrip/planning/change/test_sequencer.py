@@ -17,7 +17,6 @@ from wdrip.models.reconcile.pause import Pause
 from wdrip.planning.change.sequencer import change_conditions
 from wdrip.planning.facts.symptoms import refresh_memory
 from wdrip.planning.reconcile.decide import decide
-from wdrip.planning.worker_versions.features import SUPPORTED, StoredCluster, find_blocker
 
 REFUSAL = 'admission webhook "policy.example.com" denied the request: not here'
 
@@ -195,11 +194,6 @@ def test_only_the_stack_is_updated_while_the_api_server_is_unreachable():
     fail_next(world, record, StepKind.RUN_STAGE)
     world.set_unreachable(False)
     assert next_step(world, record).step is StepKind.STOP_CHANGE, "a wrong allow-list is not tried again"
-
-
-@pytest.mark.parametrize("kind", [StageKind.REHEARSE, StageKind.ROLL_POOLS])
-def test_changing_cluster_does_not_go_to_a_version_of_wdrip_that_would_ignore_that(kind):
-    assert "change" in find_blocker(StoredCluster(upgrading(kind)), present=SUPPORTED, target=())
 
 
 @pytest.mark.parametrize("outcome", [Outcome.DONE, Outcome.FAILED])

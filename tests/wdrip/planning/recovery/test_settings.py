@@ -3,11 +3,22 @@
 import pytest
 
 from tests.activities.recovery.backups import with_kubernetes
-from tests.wdrip.planning.worker_versions.clusters import cluster
+from tests.world.examples import example_config
+from wdrip.models.cluster.record import ClusterRecord, Phase, Versions
 from wdrip.nodes.api_server import api_server_arguments, api_server_files
 from wdrip.planning.recovery.settings import list_differences, merge_settings
 
-PLAIN = cluster().record
+PLAIN = ClusterRecord(
+    name="c1",
+    uid="u",
+    provider="p",
+    region="r",
+    phase=Phase.RUNNING,
+    config=example_config("c1"),
+    asked=Versions(kubernetes="1", etcd="1", runtime="1"),
+    created="2026-01-01T00:00:00Z",
+    updated="2026-01-01T00:00:00Z",
+)
 
 
 def policy(level):

@@ -1,16 +1,11 @@
 """What `kubernetes.reserveResources` reserves, and how the size of a new Node is predicted."""
 
-from dataclasses import replace
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.wdrip.planning.worker_versions.clusters import cluster
 from wdrip.models.api.node_pool import NodePoolSpec
 from wdrip.models.config.cluster import Kubernetes
-from wdrip.planning.change.differences import with_value
-from wdrip.planning.worker_versions.features import SUPPORTED, find_blocker
 from wdrip.planning.workloads.reservation import Reservation, compute_reserved, list_own_reservations
 
 MIB = 2**20
@@ -88,10 +83,3 @@ def test_a_replacement_loses_the_reservation_only_once():
         "cpu": 4000,
         "gpu": 1,
     }
-
-
-def test_the_key_blocks_a_rollback_to_a_version_without_it():
-    plain, older = cluster(), SUPPORTED - {"reserve-resources"}
-    reserving = replace(plain, record=with_value(plain.record, "config.kubernetes.reserveResources", True))
-    assert find_blocker(reserving, present=SUPPORTED, target=older) == "uses kubernetes.reserveResources"
-    assert find_blocker(plain, present=SUPPORTED, target=older) == ""

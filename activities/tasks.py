@@ -215,6 +215,9 @@ class SizesTask(_Task):
 class RecoverTask(_Task):
     """Run a recovery, or one stage of it."""
 
+    # The state of a cluster's workflow may contain the task of an earlier version, with other fields.
+    model_config = ConfigDict(extra="ignore")
+
     cluster: ClusterKey
     """The cluster whose infrastructure is used."""
     plan: RecoveryPlan
@@ -224,8 +227,6 @@ class RecoverTask(_Task):
     """The new first master, once there is one."""
     network: Network | None = None
     """The restored cluster's network, once its identity is staged. The record gets it after the recovery."""
-    automatic: bool = Field(default=False, exclude_if=lambda automatic: not automatic)
-    """True if the `quorumLoss` policy started the recovery, so no user has agreed to lose local volumes."""
     last_changes: LastChanges | None = None
     """What has been taken from the old masters so far."""
 
@@ -266,7 +267,7 @@ class RecoveryResult(_Task):
     network: Network | None
     """The restored cluster's network; None if it is the same as in the record."""
     old: tuple[str, ...]
-    """Instance ids of the old machines, which are stopped and still have their data."""
+    """Instance ids of the stopped machines that may be deleted. The others are held for their local data."""
     notes: tuple[Text, ...] = ()
     """Messages for the user, e.g. that a worker node did not become Ready in time."""
     addons: AddonHealth | None = None
@@ -279,14 +280,17 @@ class RecoveryResult(_Task):
 
 
 class RetireTask(_Task):
-    """Delete the old machines that a recovery has stopped."""
+    """Delete or hold the old machines that a recovery has stopped."""
 
     cluster: ClusterKey
     instance_ids: tuple[str, ...]
+    """Those that may be deleted. Every other retired machine is held."""
     attempt_id: str
     """That recovery's `RecoverTask.attempt_id`."""
-    automatic: bool = Field(default=False, exclude_if=lambda automatic: not automatic)
-    """See `RecoverTask.automatic`."""
+    in_place: bool = True
+    """False if the cluster now has another cluster's objects, which say nothing about these machines."""
+    consented: dict[str, tuple[str, ...]] = Field(default_factory=dict)
+    """That recovery's `RecoveryPlan.consented_volumes`."""
 
 
 class VerifyTask(_Task):

@@ -8,6 +8,7 @@ import click
 from starters.runtime.logging import log
 from starters.runtime.run import DONE, make_main
 from starters.runtime.terminal import require_terminal
+from starters.shared.local_data import local_volumes_option
 from starters.shared.options import context_option, name_argument, output_option, wait_option
 from starters.view.documents import TABLES
 from wdrip.errors import InvalidInput
@@ -23,16 +24,21 @@ from wdrip.process_exit import exit_process
     is_flag=True,
     help="Continue even if the backup's cluster still runs and has load balancers or cloud volumes.",
 )
+@local_volumes_option
 @wait_option(default=True)
 @output_option()
 @context_option
-def command(name: str, yes: bool, allow_shared: bool, wait: bool, output: str) -> int:
+def command(
+    name: str, yes: bool, allow_shared: bool, delete_local_volumes: bool, wait: bool, output: str
+) -> int:
     """Show the recovery that waits for approval, ask for confirmation, and start it."""
     require_terminal(yes)
-    return asyncio.run(_approve(name, yes, allow_shared, wait, output))
+    return asyncio.run(_approve(name, yes, allow_shared, delete_local_volumes, wait, output))
 
 
-async def _approve(name: str, yes: bool, allow_shared: bool, wait: bool, output: str) -> int:
+async def _approve(
+    name: str, yes: bool, allow_shared: bool, deletes_volumes: bool, wait: bool, output: str
+) -> int:
     from starters.client.cluster import find_cluster, query_offer, request_approve, require_same_cluster
     from starters.client.session import load_config
     from starters.client.settings import warn_of_pause
@@ -51,7 +57,7 @@ async def _approve(name: str, yes: bool, allow_shared: bool, wait: bool, output:
     offer = response.offer
     if offer is None or offer.approved_by:
         raise InvalidInput("--name", f"no recovery of {name} waits for approval", f"see `wdrip watch {name}`")
-    print_plan(offer.plan, output)
+    print_plan(offer.plan, output, deletes_volumes=deletes_volumes)
     warn_of_pause(record)
     if refusal := offer.plan.check_sharing(allowed=allow_shared):
         raise refusal
@@ -62,6 +68,7 @@ async def _approve(name: str, yes: bool, allow_shared: bool, wait: bool, output:
         offered=offer.at,
         restores=offer.plan.backup.date,
         allow_shared_resources=allow_shared,
+        delete_local_volumes=deletes_volumes,
         approved_by=getpass.getuser(),
         **dict(ref),
     )

@@ -9,6 +9,7 @@ import click
 
 from starters.runtime.run import make_main
 from starters.runtime.terminal import require_terminal
+from starters.shared.local_data import local_volumes_option
 from starters.shared.options import (
     at_option,
     complete_dates,
@@ -48,7 +49,7 @@ if TYPE_CHECKING:
     type=click.Choice(["now", "backup"]),
     default="now",
     show_default=True,
-    help="Numbers of masters and workers: as last requested, or the backup's; surplus machines are deleted.",
+    help="Numbers of masters and workers: as last requested, or the backup's; surplus machines are removed.",
 )
 @click.option(
     "--yes", is_flag=True, help="Do not ask. An older or doubted state still waits for `wdrip approve`."
@@ -59,6 +60,7 @@ if TYPE_CHECKING:
     is_flag=True,
     help="With -f: continue even if that cluster still runs and has load balancers or cloud volumes.",
 )
+@local_volumes_option
 @wait_option(default=True)
 @output_option()
 @context_option
@@ -71,16 +73,19 @@ def command(
     sizes: str,
     yes: bool,
     allow_shared: bool,
+    delete_local_volumes: bool,
     wait: bool,
     output: str,
 ) -> int:
     """Recover a cluster from its own backup, or with -f from another cluster's.
 
     Shows what would be lost, and asks first. Nothing old is destroyed before the new master is verified.
+    An old machine with local data is held, stopped, until you release it.
     """
     if allow_shared and not source:
         raise InvalidInput("--allow-shared-resources", "applies only with --from", "leave it out")
-    request = _build_request(source or "", date, sizes, yes, allow_shared).model_copy(update={"at": at})
+    request = _build_request(source or "", date, sizes, yes, allow_shared)
+    request = request.model_copy(update={"at": at, "delete_local_volumes": delete_local_volumes})
     require_terminal(yes)
     from starters.shared.recovery import run_recovery
 

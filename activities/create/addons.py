@@ -9,7 +9,7 @@ from temporalio import activity
 
 from activities.api.admission import find_blocking_rule
 from activities.api.session import cluster_api
-from activities.machine.lookup import machines_in_service
+from activities.machine.lookup import list_by_tags, machines_in_service
 from activities.machine.run_command import query_machine
 from activities.store.records import read_record
 from activities.store.secrets import read_bundle
@@ -103,8 +103,10 @@ class Addons(ActivityGroup):
         """
         deadline = time.monotonic() + task.patience
         record = read_record(self._clients, task.cluster).with_network(task.network)
+        # The Node of a stopped machine stays while it may show local data, but runs no pods.
+        retired = [one.node_name for one in list_by_tags(self._clients.ecs(record.provider), record).retired]
         with cluster_api(self._clients, record) as api:
-            watch = AddonWatch(api, lambda: check_services(self._clients, record))
+            watch = AddonWatch(api, lambda: check_services(self._clients, record), ignored_nodes=retired)
             result = watch.poll()
             while isinstance(result, Pending) and time.monotonic() < deadline:
                 activity.heartbeat(result)

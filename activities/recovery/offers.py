@@ -1,6 +1,5 @@
 """Plans a recovery and offers it for approval, without changing the cluster."""
 
-from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -11,10 +10,10 @@ from activities.api.session import cluster_api
 from activities.backup.shared_resources import sample_shared_resources
 from activities.backup.timeline import has_mixed_deltas
 from activities.machine.etcd_members import query_masters
-from activities.machine.local_data import read_workload, recall_mounts
-from activities.machine.lookup import list_by_tags, machines_in_service
+from activities.machine.lookup import machines_in_service
 from activities.recovery.credentials import choose_credentials, read_source_secrets
 from activities.recovery.deltas import find_earlier_base, find_newest_point
+from activities.recovery.local_data import read_protected_data
 from activities.store.index import parse_uid, read_stored_objects
 from activities.store.packages import read_package_index
 from activities.store.records import find_backup_bucket, read_record
@@ -31,12 +30,11 @@ from wdrip.models.backup.index import BackupEntry, BackupIndex
 from wdrip.models.backup.last_recovery import RestoredState
 from wdrip.models.base.stored import NotUnderstoodError, read_stored
 from wdrip.models.cluster.record import ClusterRecord
-from wdrip.models.observation.workload import LocalVolume
 from wdrip.models.reconcile.decision import Wait
-from wdrip.models.recovery.plan import RecoverRequest, RecoveryPlan
-from wdrip.planning.facts.topology import instance_of
+from wdrip.models.recovery.plan import RecoverRequest, RecoveryPlan, SizesChoice
 from wdrip.planning.recovery import doubts
 from wdrip.planning.recovery.approval import decide_auto_approval
+from wdrip.planning.recovery.local_data import with_local_volumes
 from wdrip.planning.recovery.plan import (
     as_repeated,
     has_unreadable_deltas,
@@ -45,7 +43,6 @@ from wdrip.planning.recovery.plan import (
     require_usable_base,
     resolve_source,
     with_deltas,
-    with_local_volumes,
     with_network_of,
 )
 from wdrip.planning.recovery.settings import list_differences
@@ -58,7 +55,6 @@ from wdrip.planning.recovery.versions import (
     plan_settings,
     was_encrypting,
 )
-from wdrip.planning.workloads.removal import assess_removal
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.encryption import decrypt_object, load_key
 from wdrip.store.backups import BackupStore
@@ -98,9 +94,10 @@ class RecoveryOffers(ActivityGroup):
         sizes = compare_sizes(task.request.sizes, at_backup, current, task.wanted_masters)
         # Scheduled backups continue until the approval. Retention must not delete the offered backup.
         store.hold(plan.backup.date, "offer")
-        plan = self._add_local_volumes(plan, record)
-        plan = self._add_source_details(plan, record)
-        return plan.model_copy(update={"sizes": sizes, "newest": task.request.is_for_newest})
+        if sizes.choice is SizesChoice.BACKUP and plan.in_place:
+            plan = plan.with_doubt(doubts.describe_withdrawn_consent(at_backup, current))
+        plan = plan.model_copy(update={"sizes": sizes, "newest": task.request.is_for_newest})
+        return self._add_source_details(self._add_local_volumes(plan, record), record)
 
     def _repeat_recovery(
         self, task: OfferTask, record: ClusterRecord, store: BackupStore, restored: RestoredState
@@ -204,45 +201,16 @@ class RecoveryOffers(ActivityGroup):
         return plan.with_doubt(doubts.describe_newer_backup(plan, index) if request.is_for_newest else "")
 
     def _add_local_volumes(self, plan: RecoveryPlan, record: ClusterRecord) -> RecoveryPlan:
-        """Return the plan with the local volumes that the recovery would delete with the old machines.
-
-        If ECS or the API server cannot be read, the plan says that the volumes are unknown.
-        """
-        ecs = self._clients.ecs(record.provider)
-        held_ids: list[str] = []
+        """Return the plan with the local data of the machines that it replaces."""
         try:
-            # Retired machines are out of service, but still exist. Those on hold may have a user's data.
-            retired = list_by_tags(ecs, record).retired
-            held_ids = [machine.instance_id for machine in retired if machine.hold]
-            in_service = machines_in_service(ecs, record)
+            machines = machines_in_service(self._clients.ecs(record.provider), record)
         except WdripError:
-            return with_local_volumes(plan, volumes=None, held=held_ids)
-        masters = [machine for machine in in_service if machine.role == names.ROLE_MASTER]
-        replaced = masters if plan.in_place else in_service
-        nodes = [machine.node_name for machine in retired if machine.node_name]
-        nodes += [machine.node_name for machine in replaced]
-        if not nodes:
+            # The data is read again before the machines are stopped, and no consent covers what is not shown.
             return plan
-        return with_local_volumes(plan, self._read_local_volumes(plan, record, nodes), held_ids)
-
-    def _read_local_volumes(
-        self, plan: RecoveryPlan, record: ClusterRecord, nodes: Sequence[str]
-    ) -> dict[str, tuple[LocalVolume, ...]] | None:
-        """Return the local volumes on these Nodes by instance id; None if the API server cannot be read."""
-        if plan.only_while_lost:
-            # The plan is for a cluster whose etcd has lost its quorum, so each request would only time out.
-            return None
-        try:
-            with cluster_api(self._clients, record) as api:
-                api.request_seconds = REACH_SECONDS
-                api.check_health()
-                if not api.list_volumes():
-                    return {}
-                mounts = recall_mounts(self._clients, record.key)
-                by_node = assess_removal(read_workload(api), nodes, mounts=mounts).volumes
-        except WdripError:
-            return None
-        return {instance_of(node): volumes for node, volumes in by_node.items()}
+        replaced = [machine for machine in machines if not plan.in_place or machine.role == names.ROLE_MASTER]
+        # Without a quorum, each request to the API server would only time out.
+        data = read_protected_data(self._clients, record, plan, replaced, live=not plan.only_while_lost)
+        return with_local_volumes(plan, data)
 
     def _add_source_details(self, plan: RecoveryPlan, record: ClusterRecord) -> RecoveryPlan:
         """Add the settings taken from the backup, and whether the source cluster is still running.

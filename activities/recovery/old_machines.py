@@ -1,5 +1,10 @@
-"""Stops the machines that a recovery replaces, restarts them on a rollback, and finally deletes them."""
+"""Stops the machines that a recovery replaces, restarts them on a rollback, and deletes or holds them.
 
+Local data is looked for twice: in the old cluster just before the machines stop, and in the recovered cluster
+just before they are deleted. A machine is deleted only if neither has a reason to hold it.
+"""
+
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 
 from temporalio import activity
@@ -7,9 +12,18 @@ from temporalio import activity
 from activities.api.session import cluster_api
 from activities.delete.teardown import describe_instances
 from activities.machine.etcd_members import read_members
-from activities.machine.lookup import cluster_tags, find_retired, list_instances, machines_in_service
-from activities.masters.held import delete_retired, hold_if_needed
+from activities.machine.local_data import read_node_data, recall_mounts
+from activities.machine.lookup import (
+    cluster_tags,
+    find_retired,
+    list_by_tags,
+    list_instances,
+    machines_in_service,
+    to_machine_state,
+)
+from activities.masters.held import delete_retired
 from activities.observation.cluster import observe_api
+from activities.recovery.local_data import read_protected_data
 from activities.runtime.stage_activity import StageCall, stage_activity
 from activities.store.records import read_record
 from activities.support.clients import ActivityGroup, Clients
@@ -17,18 +31,24 @@ from activities.support.waiting import Pending, wait_for
 from activities.tasks import RetireTask
 from wdrip import names
 from wdrip.clients.ecs import EcsClient, Instance
-from wdrip.clients.kubernetes.api import ClusterApi
-from wdrip.clients.kubernetes.objects.volumes import volume_states
-from wdrip.errors import PermanentError, QuorumBackError, WdripError
+from wdrip.errors import PermanentError, QuorumBackError, TemporaryError, WdripError
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import RetiredMachine
-from wdrip.planning.masters.held import SUBSCRIPTION, why_still_held
+from wdrip.models.reconcile.local_data import NodeData
+from wdrip.planning.masters.held import NODE_LOST, SUBSCRIPTION
 from wdrip.planning.recovery.approval import describe_quorum_return
+from wdrip.planning.recovery.local_data import without_volumes
+from wdrip.planning.workloads.consent import may_destroy
 
 _REMEDY = "check the machines in the ECS console"
 
 _MAX_TAGS = 20
 """ECS's limit for one machine."""
+
+_TAGS_FOR_SERVICE = (names.TAG_NODE_POOL, names.TAG_SPEC, names.TAG_RECOVERY, names.TAG_FORMER_ROLE)
+
+_READ_ATTEMPTS = 5
+"""From this attempt on, a machine whose data cannot be read is held."""
 
 
 class RecoveryPreflight(ActivityGroup):
@@ -40,7 +60,9 @@ class RecoveryPreflight(ActivityGroup):
 class OldMachines(ActivityGroup):
     @stage_activity("set_old_aside")
     def stop_old_machines(self, task: StageCall) -> tuple[str, ...]:
-        """Tag the replaced machines as retired and stop them, preserving their disks. Return their ids.
+        """Tag the replaced machines as retired and stop them, preserving their disks.
+
+        Returns the ids of those that the old cluster knows no reason to hold.
 
         Raises QuorumBackError if the recovery's only reason was a lost quorum, and the quorum returns before
         any machine is retired. Raises TakenOverError if another workflow now manages the cluster.
@@ -54,13 +76,15 @@ class OldMachines(ActivityGroup):
         if task.plan.only_while_lost and not has_begun_retiring:
             # The previous stage checked this too, but the Temporal worker may have been down since then.
             _require_quorum_lost(self._clients, record)
+        _extend_holds(ecs, task)
         if not ids:
             return ()
+        deletable = _list_deletable(self._clients, task, old, has_begun=has_begun_retiring)
         _tag_former_roles(ecs, old, task.attempt_id)
         # Set the cluster's tags too: a machine that has lost them would be neither stopped nor deleted.
         ecs.tag_instances(ids, {**cluster_tags(record), names.TAG_ROLE: names.ROLE_RETIRED})
         stop_machines(ecs, record, ids)
-        return tuple(ids)
+        return deletable
 
     @stage_activity("take_old_back")
     def restart_old_machines(self, task: StageCall) -> None:
@@ -75,7 +99,7 @@ class OldMachines(ActivityGroup):
             for machine in others
             if machine.tags.get(names.TAG_RECOVERY) == task.attempt_id
             # A worker node at ECS's limit of tags was retired without the recovery's tags.
-            or (_lacks_tag_room(machine) and not task.plan.in_place)
+            or (_lacks_tag_room(machine) and not task.plan.in_place and not _is_held(machine))
         ]
         for machine in retired:
             if machine.tags.get(names.TAG_ROLE) == names.ROLE_RETIRED:
@@ -87,44 +111,98 @@ class OldMachines(ActivityGroup):
 
     @activity.defn(no_thread_cancel_exception=True)
     def retire_old_machines(self, task: RetireTask) -> None:
-        """Delete the task's machines that are still tagged as retired, and wait until they are gone.
+        """Delete the task's machines that are still retired and have no local data, and hold all others.
 
-        After an automatic recovery, machines that have or may have local volumes are held, not deleted.
-        Subscription instances are held after any recovery.
+        A subscription instance is held too. Raises TemporaryError while the cluster cannot be read.
         """
         record = read_record(self._clients, task.cluster, fresh=True)
         ecs = self._clients.ecs(record.provider)
-        if task.automatic:
-            with cluster_api(self._clients, record) as api:
-                _delete_or_hold(ecs, api, record, task.instance_ids)
-        else:
-            _delete_except_subscriptions(ecs, record, task.instance_ids)
+        # Also look the machines up by id, because listing by tags is eventually consistent.
+        listed = (*list_by_tags(ecs, record).retired, *find_retired(ecs, record, task.instance_ids))
+        retired = {machine.instance_id: machine for machine in listed if not machine.hold}
+        candidates = [machine for machine in retired.values() if machine.instance_id in task.instance_ids]
+        if task.in_place:
+            candidates = _exclude_with_data(self._clients, record, task, candidates)
+        # The recovered cluster may lack the volumes of these machines, so only consent ends their hold.
+        _hold(ecs, sorted(retired.keys() - {machine.instance_id for machine in candidates}), NODE_LOST)
+        subscribed = [machine.instance_id for machine in candidates if machine.subscribed_until]
+        _hold(ecs, subscribed, SUBSCRIPTION, consented=task.consented)
+        deletable = [machine for machine in candidates if not machine.subscribed_until]
+        delete_retired(ecs, record, tuple(machine.instance_id for machine in deletable))
+        if task.in_place and deletable:
+            # Their Nodes would look like lost masters. If this fails, healing deletes them.
+            with suppress(WdripError), cluster_api(self._clients, record) as api:
+                for machine in deletable:
+                    api.delete_node(machine.node_name)
 
 
-def _delete_except_subscriptions(ecs: EcsClient, record: ClusterRecord, ids: tuple[str, ...]) -> None:
-    """Delete the retired machines. Subscription instances are tagged as held instead."""
-    subscribed = [
-        machine.instance_id for machine in find_retired(ecs, record, ids) if machine.subscribed_until
+def _list_deletable(
+    clients: Clients, task: StageCall, old: Sequence[Instance], *, has_begun: bool
+) -> tuple[str, ...]:
+    """Return the ids of the old machines that have no local data, or whose data a user has given up.
+
+    What an earlier recovery has stopped is left out: only that recovery could still read its data.
+    has_begun: an earlier attempt of this stage may have stopped the API servers.
+    """
+    plan, attempt_id = task.plan, task.attempt_id
+    unused = [machine for machine in old if _was_never_in_service(machine)]
+    served = [
+        to_machine_state(machine, task.record)
+        for machine in old
+        if machine not in unused
+        and (machine.tags.get(names.TAG_ROLE) != names.ROLE_RETIRED or _is_retired_by(machine, attempt_id))
     ]
-    delete_retired(ecs, record, tuple(instance_id for instance_id in ids if instance_id not in subscribed))
-    if subscribed:
-        ecs.tag_instances(subscribed, {names.TAG_HELD: SUBSCRIPTION})
+    # A request to an API server that is down, or that refuses writes by now, would prolong the outage.
+    is_down = has_begun or plan.only_while_lost or plan.takes_last_changes
+    protected = set(read_protected_data(clients, task.record, plan, served, live=not is_down))
+    if not plan.deletes_volumes:
+        # The offer has promised to hold these, and the memory may be older than the offer.
+        protected.update(plan.shown_volumes)
+    ids = [*(machine.instance_id for machine in served), *(machine.instance_id for machine in unused)]
+    return tuple(sorted(set(ids) - protected))
 
 
-def _delete_or_hold(ecs: EcsClient, api: ClusterApi, record: ClusterRecord, ids: tuple[str, ...]) -> None:
-    """Delete the retired machines and their Nodes. A machine that must be kept is tagged as held instead."""
-    retired = [
-        # A missing Node normally means that a user deleted it, which permits deleting the machine. That does
-        # not apply to a machine that joined after the backup, because the backup never had its Node.
-        hold_if_needed(ecs, api, machine, user_requested=not _is_newer_than_backup(api, machine))
-        for machine in find_retired(ecs, record, ids)
-    ]
-    deletable = [machine for machine in retired if not why_still_held(machine)]
-    delete_retired(ecs, record, tuple(machine.instance_id for machine in deletable))
-    # Delete their Nodes, which would look like lost masters. If this fails, healing deletes them.
-    with suppress(WdripError):
-        for machine in deletable:
-            api.delete_node(machine.node_name)
+def _extend_holds(ecs: EcsClient, task: StageCall) -> None:
+    """Keep the machines that are already held until a user consents, if their volumes may not be restored.
+
+    Otherwise a volume that the restored state lacks would look like one that a user has deleted.
+    """
+    if task.plan.takes_last_changes and not task.plan.doubts:
+        return
+    retired = list_by_tags(ecs, task.record).retired
+    _hold(ecs, [one.instance_id for one in retired if one.hold not in ("", SUBSCRIPTION)], NODE_LOST)
+
+
+def _exclude_with_data(
+    clients: Clients, record: ClusterRecord, task: RetireTask, machines: Sequence[RetiredMachine]
+) -> list[RetiredMachine]:
+    """Return the machines on which the recovered cluster shows no data, except with a user's consent."""
+    remembered, result = recall_mounts(clients, task.cluster), []
+    with cluster_api(clients, record) as api:
+        for machine in machines:
+            data = NodeData(unknown=f"ECS shows no address of {machine.instance_id}")
+            if machine.node_name:
+                data = read_node_data(api, machine.node_name, remembered.get(machine.node_name, ()))
+            if data.unknown and activity.info().attempt < _READ_ATTEMPTS:
+                raise TemporaryError(
+                    f"the local data of {machine.instance_id} cannot be read: {data.unknown}"
+                )
+            data = without_volumes(data, task.consented.get(machine.instance_id, ()))
+            if may_destroy(machine, data, api.node(machine.node_name) if data.volumes else None):
+                result.append(machine)
+    return result
+
+
+def _hold(ecs: EcsClient, ids: Sequence[str], hold: str, consented: Collection[str] = ()) -> None:
+    """Tag retired machines as held. Those in `consented` also get the consent, for when the hold ends."""
+    for instance in ecs.instances(ids=ids) if ids else ():
+        if len({*instance.tags, names.TAG_HELD, names.TAG_DELETE_LOCAL_VOLUMES}) > _MAX_TAGS:
+            # Make room for both tags. Nothing reads these of a machine that never returns into service.
+            ecs.change_tags("instance", [instance.instance_id], {}, _TAGS_FOR_SERVICE)
+    if given := [instance_id for instance_id in ids if instance_id in consented]:
+        ecs.tag_instances(given, {names.TAG_DELETE_LOCAL_VOLUMES: "true"})
+    if ids:
+        ecs.tag_instances(ids, {names.TAG_HELD: hold})
 
 
 def list_previous_masters(ecs: EcsClient, task: StageCall) -> list[Instance]:
@@ -143,10 +221,8 @@ def _list_machines_to_stop(ecs: EcsClient, task: StageCall) -> list[Instance]:
     if task.plan.in_place:
         # Replace masters and leftovers of earlier recoveries. A machine of unknown role may be a worker node.
         machines = [machine for machine in machines if _is_replaced(machine)]
-    if task.automatic:
-        # Machines that are held back from deletion are included only if a user has approved the recovery.
-        machines = [machine for machine in machines if not _is_held(machine)]
-    return machines
+    # A user may be copying the data of a machine that is already held, and it is out of service anyway.
+    return [machine for machine in machines if not _is_held(machine)]
 
 
 def _tag_former_roles(ecs: EcsClient, old: list[Instance], attempt_id: str) -> None:
@@ -201,15 +277,12 @@ def _require_quorum_lost(clients: Clients, record: ClusterRecord) -> None:
         raise QuorumBackError(f"{evidence}, and nothing was changed yet: the recovery ends")
 
 
-def _is_newer_than_backup(api: ClusterApi, machine: RetiredMachine) -> bool:
-    """True if the machine joined after the backup, and may have local volumes that the backup lacks.
-
-    A recovery deletes no Node of a cluster that may have local volumes. In such a cluster, a missing Node
-    therefore means that the machine joined later.
-    """
-    if not machine.node_name or api.node(machine.node_name) is not None:
-        return False
-    return any(volume.storage != "network" for volume in volume_states(api.list_volumes(), ()))
+def _was_never_in_service(instance: Instance) -> bool:
+    """True for the master that a failed recovery has left, also after it is retired. No pod has run on it."""
+    tags = instance.tags
+    is_retired = tags.get(names.TAG_ROLE) == names.ROLE_RETIRED
+    had_no_role = is_retired and names.TAG_RECOVERY in tags and names.TAG_FORMER_ROLE not in tags
+    return had_no_role or tags.get(names.TAG_ROLE) == names.ROLE_COMING
 
 
 def _is_held(instance: Instance) -> bool:

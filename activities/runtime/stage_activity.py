@@ -24,7 +24,6 @@ class StageCall:
     plan: RecoveryPlan
     attempt_id: str
     machine: MachineRecord | None
-    automatic: bool = False
     last_changes: LastChanges | None = None
 
     @property
@@ -43,7 +42,7 @@ class StageCall:
 def read_stage(clients: Clients, task: RecoverTask) -> StageCall:
     """Add the cluster's record to the task. Raises as `read_record` does."""
     record = task.plan.apply_settings(read_record(clients, task.cluster)).with_network(task.network)
-    return StageCall(record, task.plan, task.attempt_id, task.machine, task.automatic, task.last_changes)
+    return StageCall(record, task.plan, task.attempt_id, task.machine, task.last_changes)
 
 
 Owner = TypeVar("Owner", bound=ActivityGroup)

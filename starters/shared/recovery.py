@@ -43,7 +43,9 @@ async def run_recovery(
     offer = offered.offer
     if offer is None:
         raise InvalidInput("--name", f"there is nothing to recover {name} from", "see `wdrip get -r backup`")
-    print_plan(offer.plan, output, approved=bool(offer.approved_by))
+    print_plan(
+        offer.plan, output, approved=bool(offer.approved_by), deletes_volumes=request.delete_local_volumes
+    )
     warn_of_pause(record)
     if request.consented and not offer.approved_by:
         flag = f" {ALLOW_SHARED_RESOURCES}" if request.allow_shared_resources else ""
@@ -80,6 +82,7 @@ async def _ask_and_decide(
         offered=offer.at,
         restores=offer.plan.backup.date,
         allow_shared_resources=request.allow_shared_resources,
+        delete_local_volumes=request.delete_local_volumes,
         approved_by=request.requested_by,
         **dict(ref),
     )

@@ -5,6 +5,7 @@ import sys
 from starters.runtime.logging import log
 from starters.runtime.terminal import confirm, wrap_for_terminal
 from starters.runtime.times import format_utc_and_local
+from starters.shared.local_data import OPTION as DELETE_LOCAL_VOLUMES
 from starters.view.documents import TABLES, format_document
 from wdrip.models.cluster.reference import ClusterRef
 from wdrip.models.recovery.plan import (
@@ -24,8 +25,14 @@ _MAX_POOLS = 20
 """How many node pools a recovery offer lists."""
 
 
-def print_plan(plan: RecoveryPlan, output: str, *, approved: bool = False) -> None:
-    """Print the plan: as sentences, or as data when output is `json` or `yaml`. Warnings go to stderr."""
+def print_plan(
+    plan: RecoveryPlan, output: str, *, approved: bool = False, deletes_volumes: bool = False
+) -> None:
+    """Print the plan: as sentences, or as data when output is `json` or `yaml`. Warnings go to stderr.
+
+    deletes_volumes: the command's approval includes consent to the loss of the plan's local volumes.
+    """
+    plan = plan.model_copy(update={"deletes_volumes": deletes_volumes})
     if output in TABLES:
         print(wrap_for_terminal(describe_plan(plan, approved=approved), sys.stdout))
     else:
@@ -52,7 +59,7 @@ def describe_plan(plan: RecoveryPlan, *, approved: bool = False) -> str:
         f"({backup.size} bytes, revision {backup.revision}, verified: {backup.quality})",
         *_describe_point(plan),
         f"what is lost: {plan.loss}{unless}",
-        *(f"local data that is deleted: {volume}" for volume in plan.local_volumes),
+        *_describe_local_data(plan),
         # Why newer backups are not used.
         *plan.refused,
     ]
@@ -71,10 +78,24 @@ def describe_plan(plan: RecoveryPlan, *, approved: bool = False) -> str:
             f"restore the backup anyway: {format_same_recovery(plan)}"
         )
     lines.append(
-        "a new master is built and verified first; the old machines are deleted only after the recovered "
-        "cluster is running and has been backed up"
+        "a new master is built and verified first; old machines without local data are deleted after the "
+        "recovered cluster is running and has been backed up"
     )
     return "\n".join(lines)
+
+
+def _describe_local_data(plan: RecoveryPlan) -> list[str]:
+    """Name the local data of the old machines, and say what happens to them."""
+    lines = [f"local data: {volume}" for volume in plan.local_volumes]
+    if plan.consented_volumes:
+        lines.append(
+            f"the volumes that are named here are deleted with their machines ({DELETE_LOCAL_VOLUMES})"
+        )
+    elif lines:
+        option = f"; {DELETE_LOCAL_VOLUMES} deletes them with the volumes that are named here"
+        held = "these machines are held: they stay stopped and billed until you release them"
+        lines.append(held + (option if plan.shown_volumes else ""))
+    return lines
 
 
 def _describe_point(plan: RecoveryPlan) -> list[str]:
@@ -113,7 +134,9 @@ def describe_sizes(plan: RecoveryPlan) -> list[str]:
     if len(pools) > _MAX_POOLS:
         lines.append(f"and {len(pools) - _MAX_POOLS} more node pools")
     if sizes.choice is SizesChoice.BACKUP:
-        lines.append("the backup's sizes are restored: surplus machines are deleted (--sizes backup)")
+        lines.append(
+            "the backup's sizes apply: surplus machines without local data are deleted (--sizes backup)"
+        )
         lines += _describe_poolless_machines(plan, sizes)
     elif not plan.in_place:
         lines.append(

@@ -8,16 +8,22 @@ from typing import Any
 import pytest
 
 from starters import approve, recover
+from starters.shared.local_data import OPTION
 from starters.view.offers import describe_plan, describe_sizes
 from tests.starters.conftest import User
 from tests.starters.errors import assert_invalid, error_line
 from tests.starters.recoveries import NEWEST, OLDER, Output, answer, cluster, restored
 from tests.wdrip.backup_entries import entry
+from tests.workflows.recovery.retirement import read_retirement
+from tests.world import recovery_activities
+from tests.world.stage import Stage
 from tests.world.world import Fault
 from wdrip.models.backup.index import Quality
 from wdrip.models.observation.addon import AddonHealth
+from wdrip.models.reconcile.local_data import LocalVolume, NodeData
 from wdrip.models.recovery.plan import RECOVERED_FROM, RecoveryPlan, Size, Sizes, SizesChoice
 from wdrip.models.recovery.stages import list_stages
+from wdrip.planning.recovery.local_data import with_local_volumes
 
 __all__ = ["cluster"]
 
@@ -143,6 +149,41 @@ def test_unanswered_offer_waits_for_approval(
     assert "recover done, Running" in capsys.readouterr().err
 
 
+@pytest.mark.parametrize(
+    ("first", "second", "typed", "consents"),
+    [
+        (["--yes"], None, "", False),
+        ([], None, "y\n", False),
+        (["--yes", OPTION], None, "", True),
+        ([OPTION], None, "y\n", True),
+        ([OPTION], ["--yes"], "", False),
+        ([], ["--yes", OPTION], "", True),
+    ],
+)
+def test_only_the_option_of_the_approving_command_consents_to_the_loss_of_local_data(
+    cluster, user, monkeypatch, capsys, first, second, typed, consents
+):
+    data = {"i-old": NodeData(volumes=(LocalVolume(name="pv-1", claim="shop/data"),))}
+    plan_recovery = recovery_activities.plan_recovery
+    monkeypatch.setattr(
+        recovery_activities, "plan_recovery", lambda *a, **k: with_local_volumes(plan_recovery(*a, **k), data)
+    )
+    answer(monkeypatch, typed)
+    assert recover.main(["-n", cluster, *first]) == (130 if second else 0)
+    if second:
+        capsys.readouterr()
+        assert approve.main(["-n", cluster, *second]) == 0
+
+    shown = capsys.readouterr().out
+    assert "local data: claim shop/data on i-old" in shown
+    assert ("these machines are held" in shown, "deleted with their machines" in shown) == (
+        not consents,
+        consents,
+    )
+    task = user.backend._await(read_retirement(Stage(user.backend._client, user.world, cluster)))
+    assert task.consented == ({"i-old": ("shop/data",)} if consents else {})
+
+
 # --- followed -------------------------------------------------------------------------------------
 
 
@@ -219,8 +260,8 @@ def test_plan_for_another_cluster_says_what_is_replaced() -> None:
         "if old runs again, both clusters will act on any LoadBalancer Services (not recorded), any cloud "
         "volumes (not recorded), any CronJobs (not recorded)",
         "older good backups: 20211002-1004",
-        "a new master is built and verified first; the old machines are deleted only after the recovered "
-        "cluster is running and has been backed up",
+        "a new master is built and verified first; old machines without local data are deleted after the "
+        "recovered cluster is running and has been backed up",
     ]
 
 
@@ -268,7 +309,7 @@ def test_offer_shows_the_sizes_at_the_backup_and_now() -> None:
         "and deletes surplus machines",
     ]
     assert size_lines(choice=SizesChoice.BACKUP)[-2:] == [
-        "the backup's sizes are restored: surplus machines are deleted (--sizes backup)",
+        "the backup's sizes apply: surplus machines without local data are deleted (--sizes backup)",
         "machines of node pools that the backup lacks (since) stay until you decide: see `wdrip watch`",
     ]
 

@@ -242,6 +242,17 @@ def test_check_ends_in_time_and_names_each_unhealthy_add_on(
         assert named in health.message
 
 
+def test_the_node_of_a_machine_that_a_recovery_has_stopped_needs_no_pod(
+    recovery: Recovery, api: ScriptedApi
+) -> None:
+    old = recovery.add("i-old", names.ROLE_RETIRED, "Stopped")
+    api.system["daemonsets"]["kube-proxy"] = addon_item("kube-proxy", wanted=2)
+    api.system_pods.append(addon_pod_item("kube-proxy-2", "kube-proxy", ready=False))
+    assert not check(recovery).ok
+    api.system_pods[-1]["spec"]["nodeName"] = names.node_name(old.private_ip, old.instance_id)
+    assert check(recovery).ok
+
+
 def test_the_last_line_of_a_log_is_quoted_without_its_secrets(recovery: Recovery, api: ScriptedApi) -> None:
     """It goes into the workflow's history, the index and the MasterSet's status."""
     api.system["daemonsets"]["csi"] = addon_item("csi")

@@ -5,11 +5,13 @@ import json
 import pytest
 
 from tests.activities.recovery.edits import after, record_edits
-from tests.activities.recovery.offers import UNHEALTHY_REPORT, make_offer
+from tests.activities.recovery.offers import UNHEALTHY_REPORT, make_offer, make_offer_with
 from tests.activities.recovery.recoveries import NEWEST, OLD, OLDER
+from tests.activities.scripted import pool_item
 from tests.deltas import HISTORY
 from wdrip import names
 from wdrip.clients.errors import ThrottledError
+from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.backup.index import Quality
 
 UNUSABLE = f"backup {NEWEST} has a newer state, but it cannot be used"
@@ -67,6 +69,21 @@ def test_a_gap_in_the_deltas_is_a_doubt(recovery):
     del recovery.objects[record_edits(recovery, recovery.record)[1]]
     (doubt,) = make_offer(recovery).doubts
     assert "the delta that follows revision 101 is missing" in doubt
+
+
+@pytest.mark.parametrize("choice", ["now", "backup"])
+def test_the_backups_sizes_are_a_doubt_if_they_come_with_a_withdrawn_consent_to_lose_data(recovery, choice):
+    recovery.back_up()
+    for key, consents in (
+        (names.backup_objects_key("c1", NEWEST), True),
+        (names.stored_objects_key("c1"), False),
+    ):
+        master_set = {"metadata": {"name": "masterset"}, "spec": {"replicas": 1}}
+        pools = [pool_item("p", drain={"deleteLocalVolumes": consents})]
+        stored = StoredObjects.of(recovery.record.uid, recovery.record.updated, master_set, pools)
+        recovery.objects[key] = stored.model_dump_json().encode()
+    doubts = " ".join(make_offer_with(recovery, "--sizes", choice).doubts)
+    assert ("deleteLocalVolumes on again for node pool p" in doubts) is (choice == "backup")
 
 
 # --- the backup before the offer has failed -------------------------------------------------------

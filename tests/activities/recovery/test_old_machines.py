@@ -9,6 +9,7 @@ from activities.recovery.old_machines import OldMachines
 from activities.store.records import read_record
 from activities.tasks import RecoverTask, RetireTask
 from tests.activities.indexed import add_to_index
+from tests.activities.recovery.memories import remember
 from tests.activities.recovery.offers import UNHEALTHY_REPORT
 from tests.activities.recovery.recoveries import ATTEMPT, Recovery
 from tests.activities.step_helpers import REPORT
@@ -29,6 +30,7 @@ def old(recovery: Recovery) -> OldMachines:
     recovery.add("i-w", names.ROLE_WORKER)
     theirs = {**recovery.tags(), names.TAG_CLUSTER_UID: "uid-theirs"}
     recovery.cloud.machines.add("i-theirs", theirs, names.ROLE_MASTER)
+    remember(recovery, dict.fromkeys(recovery.cloud.machines.machines, ()))
     return OldMachines(recovery.cloud.clients())
 
 
@@ -123,11 +125,14 @@ def test_out_of_stock_machine_regains_its_role_and_does_not_block_others(
     assert state(recovery)["i-m1"] == MASTER
 
 
-def test_machine_retired_by_an_earlier_recovery_is_included(
+def test_machine_retired_by_an_earlier_recovery_is_stopped_but_not_cleared_for_deletion(
     recovery: Recovery, old: OldMachines, in_place_task: RecoverTask
 ) -> None:
-    recovery.add("i-other", names.ROLE_RETIRED, "Stopped", recovery="another attempt")
-    assert "i-other" in recovery.run(old.stop_old_machines, in_place_task)
+    recovery.add("i-other", names.ROLE_RETIRED, recovery="another attempt")
+    recovery.add("i-unused", names.ROLE_COMING, recovery="another attempt")
+    for _ in range(2):
+        assert recovery.run(old.stop_old_machines, in_place_task) == ("i-m1", "i-m2", "i-unused")
+    assert state(recovery)["i-other"] == RETIRED
 
 
 def test_only_what_is_still_retired_is_deleted(

@@ -22,6 +22,7 @@ from tests.workflows.recovery.helpers import (
     until_recovery_ends,
     until_restoring,
 )
+from tests.workflows.recovery.retirement import read_retirement
 from tests.world import recovery_activities
 from tests.world.stage import Stage
 from tests.world.world import Fault
@@ -30,6 +31,7 @@ from wdrip.models.backup.index import Quality
 from wdrip.models.cluster.record import Phase
 from wdrip.models.cluster.settings import Settings
 from wdrip.models.recovery.plan import ApproveRequest, Offer, RecoverRequest, SizesChoice, WithdrawRequest
+from workflows.cluster.state import MachinesToRetire
 from workflows.cluster.workflow import Cluster
 
 
@@ -239,3 +241,18 @@ async def test_no_backup_that_restores_leaves_everything_as_it_is(stage: Stage) 
     assert "no backup of" in (await until_recovery_ends(stage)).failure
     assert stage.world.machines == machines
     assert "set_old_aside" not in stage.world.calls
+
+
+# --- the old machines -----------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(("source", "is_kept"), [("", True), (OTHER, False)])
+async def test_a_second_recovery_deletes_what_the_first_has_left_if_it_can_still_check_it(
+    stage: Stage, source: str, is_kept: bool
+) -> None:
+    state = prepare(stage)
+    state.retiring = MachinesToRetire(attempt_id="first", instance_ids=("i-first",))
+    await recovering(stage, state, source)
+
+    task = await read_retirement(stage)
+    assert ("i-first" in task.instance_ids, task.in_place) == (is_kept, not source)

@@ -190,27 +190,6 @@ async def test_policy_approves_its_stale_offer_only_after_replanning(stage: Stag
 
 
 @pytest.mark.usefixtures("policy_approves")
-@pytest.mark.parametrize("automatic", [True, False])
-async def test_activities_are_told_whether_a_user_has_approved(stage: Stage, automatic: bool) -> None:
-    """Only an approval allows them to delete local volumes."""
-    await running_by_policy(stage, masters=1)
-    if automatic:
-        stage.world.cluster.fast_forward(600)
-        lose_masters(stage)
-    else:
-        await stage.recover(consented=True)
-    await until_logged(stage, "retire")
-
-    for handle, name in ((child(stage), "clean_stale"), (stage.handle, "retire_old_machines")):
-        calls = [
-            event.activity_task_scheduled_event_attributes for event in (await handle.fetch_history()).events
-        ]
-        (call,) = [call for call in calls if call.activity_type.name == name]
-        (task,) = await stage.client.data_converter.decode(call.input.payloads)
-        assert task.get("automatic", False) is automatic
-
-
-@pytest.mark.usefixtures("policy_approves")
 async def test_failed_automatic_recovery_does_not_count_against_the_daily_limit(stage: Stage) -> None:
     """Its cause may be over in minutes, such as a zone without stock."""
     await running_by_policy(stage, masters=1)

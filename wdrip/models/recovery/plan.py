@@ -173,9 +173,12 @@ class RecoveryPlan(_Model):
     """True if the new master gets `nodeSetup.all`."""
     source_answers: bool = Field(False, exclude_if=lambda answers: not answers)
     """True if the backup is another cluster's, whose API server responded when this was planned."""
-    local_volumes: tuple[Text, ...] = Field((), exclude_if=lambda volumes: not volumes)
-    """Describes the local volumes that an approval deletes with the old machines. If they could not be read,
-    `loss` says so."""
+    local_volumes: tuple[Text, ...] = ()
+    """Describes the local data for which old machines are held instead of deleted."""
+    shown_volumes: dict[str, tuple[str, ...]] = Field(default_factory=dict)
+    """Identifies the volumes that `local_volumes` names, by instance id."""
+    deletes_volumes: bool = False
+    """True if the approval has included consent to the loss of `shown_volumes`."""
     at: AwareDatetime | None = Field(default=None, exclude_if=lambda at: at is None)
     """The time that the user asked for, if any."""
     newest: bool = False
@@ -204,6 +207,11 @@ class RecoveryPlan(_Model):
         """Summarize for a notification what an approval would accept: the first doubt, or else the loss."""
         risk = f"is in doubt: {self.doubts[0]}" if self.doubts else f"would lose {self.loss}"
         return f"a recovery from backup {self.backup.date} {risk}"
+
+    @property
+    def consented_volumes(self) -> dict[str, tuple[str, ...]]:
+        """The local volumes whose loss a user has accepted, by instance id."""
+        return self.shown_volumes if self.deletes_volumes else {}
 
     @property
     def takes_last_changes(self) -> bool:
@@ -251,7 +259,7 @@ class RecoveryPlan(_Model):
             sizes = plan.sizes and (plan.sizes.choice, plan.sizes.masters, plan.sizes.pools)
             revision = (plan.point or plan.backup).revision
             origin = plan.source, plan.earlier, plan.source_answers, plan.backup.date, revision
-            return origin, plan.wanted_masters, sizes, plan.settings, plan.steps, plan.local_volumes
+            return origin, plan.wanted_masters, sizes, plan.settings, plan.steps, plan.shown_volumes
 
         warns_alike = (MAY_TRUST_RETIRED in self.refused) == (MAY_TRUST_RETIRED in other.refused)
         return warns_alike and summarize(self) == summarize(other)
@@ -297,6 +305,8 @@ class RecoverRequest(_Model, ClusterRef):
     """Approved in advance (`--yes`): start at once, unless the plan has doubts."""
     allow_shared_resources: bool = Field(False, exclude_if=lambda allowed: not allowed)
     """`consented` applies even if the source is still running; see `RecoveryPlan.check_sharing`."""
+    delete_local_volumes: bool = False
+    """`consented` also covers the loss of the local volumes that the plan names."""
     requested_by: Text = ""
 
     @property
@@ -321,6 +331,8 @@ class ApproveRequest(_Model, ClusterRef):
     """Date of the backup that was shown; no other backup is approved."""
     allow_shared_resources: bool = Field(False, exclude_if=lambda allowed: not allowed)
     """Approve even if the source is still running; see `RecoveryPlan.check_sharing`."""
+    delete_local_volumes: bool = False
+    """Consent to the loss of the local volumes that the plan names. Without it, their machines are held."""
     approved_by: Text = ""
 
 

@@ -1,4 +1,4 @@
-"""Finds reasons why a plan does not restore the newest state, although that was asked for.
+"""Finds reasons why a plan is not what was asked for, such as an older state instead of the newest.
 
 Each function returns a value for `RecoveryPlan.doubts`, or an empty string. The deltas report their own
 doubts, in `PointInTime.warning`.
@@ -6,10 +6,13 @@ doubts, in `PointInTime.warning`.
 
 from collections.abc import Sequence
 
+from wdrip.models.api.stored_objects import StoredObject, StoredObjects
 from wdrip.models.backup.index import BackupEntry, BackupIndex
 from wdrip.models.backup.last_recovery import RestoredState
+from wdrip.models.base.text import abbreviate_list
 from wdrip.models.reconcile.members import EtcdMember
 from wdrip.models.recovery.plan import RecoveryPlan
+from wdrip.planning.recovery.sizes import deletes_local_volumes
 
 
 def describe_newer_backup(plan: RecoveryPlan, index: BackupIndex) -> str:
@@ -59,3 +62,21 @@ def describe_recovered_before(plan: RecoveryPlan, index: BackupIndex, restored: 
     if not plan.earlier or backup is None or backup.cluster_uid != plan.backup.cluster_uid:
         return ""
     return f"{plan.target} was already recovered from that cluster, and has changed since"
+
+
+def describe_withdrawn_consent(at_backup: StoredObjects | None, now: StoredObjects | None) -> str:
+    """Name the pools that `--sizes backup` shrinks with a consent that a user has withdrawn since."""
+
+    def was_withdrawn(before: StoredObject) -> bool:
+        current = now.pool(before.name) if now else None
+        return deletes_local_volumes(before.spec) and bool(
+            current and not deletes_local_volumes(current.spec)
+        )
+
+    pools = [pool.name for pool in (at_backup.node_pools if at_backup else ()) if was_withdrawn(pool)]
+    if not pools:
+        return ""
+    return (
+        f"the backup turns drain.deleteLocalVolumes on again for node pool {abbreviate_list(pools)}, so "
+        "surplus machines are deleted with their local data"
+    )

@@ -18,7 +18,6 @@ from wdrip.models.base.times import describe_duration
 from wdrip.models.base.version import minor
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord, Phase
 from wdrip.models.config.cluster import ClusterConfig, Network
-from wdrip.models.observation.workload import LocalVolume
 from wdrip.models.recovery.plan import (
     RecoverRequest,
     RecoveryPlan,
@@ -31,8 +30,6 @@ from wdrip.planning.backup.versions import Minors, can_read
 
 MAX_LISTED_BACKUPS = 5
 """How many other backups a plan lists. Small, because the plan is part of every stage's input."""
-
-MAX_LISTED_VOLUMES = 10
 
 _MAX_LOST_REVISIONS = 500_000_000
 """A larger difference is not a number of changes: a recovery in between has skipped a billion revisions."""
@@ -358,25 +355,6 @@ def describe_loss(backup: BackupEntry | PointInTime, now: datetime, last_revisio
     else:
         time, age = f"{backup.taken_at:%Y-%m-%d %H:%M}", describe_duration(now - backup.taken_at)
     return f"every change after {time} UTC, {age} ago, that is after revision {backup.revision}{behind}"
-
-
-def with_local_volumes(
-    plan: RecoveryPlan, volumes: Mapping[str, Sequence[LocalVolume]] | None, held: Collection[str]
-) -> RecoveryPlan:
-    """Add the local volumes that are deleted with the old machines to the plan, and return it.
-
-    volumes: by instance id; None if they could not be read.
-    held: the instance ids of the held machines.
-    """
-    known = volumes or {}
-    losses = [f"the data of the held machine {machine}" for machine in sorted(held) if machine not in known]
-    losses += [f"{volume.describe()} on {machine}" for machine in sorted(known) for volume in known[machine]]
-    if more := len(losses[MAX_LISTED_VOLUMES:]):
-        losses[MAX_LISTED_VOLUMES:] = [f"{more} more volumes"]
-    # Unreadable volumes are reported in the text of `loss`, not in a field of their own. Every plan after a
-    # lost quorum would have that field, and older clients reject fields that they do not know.
-    unknown = ", and any local volumes of the old machines (unknown)" if volumes is None else ""
-    return plan.model_copy(update={"local_volumes": tuple(losses), "loss": plan.loss + unknown})
 
 
 def _require_usable(

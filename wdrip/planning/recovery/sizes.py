@@ -247,7 +247,15 @@ def _patch_to_match(spec: Json, wanted: Json) -> Json:
     for key in ("autoscaling", "deletionProtection"):
         if spec.get(key) != wanted.get(key):
             changes[key] = wanted.get(key)
+    if deletes_local_volumes(spec) and not deletes_local_volumes(wanted):
+        # Consent that a user has withdrawn must not come back with the backup.
+        changes["drain"] = {"deleteLocalVolumes": None}
     return changes
+
+
+def deletes_local_volumes(spec: Mapping[str, Any]) -> bool:
+    """True if a NodePool's spec consents to the loss of its machines' local data."""
+    return bool((spec.get("drain") or {}).get("deleteLocalVolumes"))
 
 
 def _merge_patch(old: Json, new: Json) -> Json:

@@ -10,7 +10,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.tasks import RecoveredTrust, RecoverTask, RecoveryResult
     from wdrip import names
     from wdrip.failures import BACKUP_REFUSED, QUORUM_BACK, RECOVER_FAILED
-    from wdrip.models.base.text import prepend_whole
+    from wdrip.models.base.text import prepend_whole, truncate
     from wdrip.models.change.change import ChangeStage
     from wdrip.models.cluster.changes import start_rollback_window
     from wdrip.models.cluster.record import Phase
@@ -86,9 +86,7 @@ class RecoverOperation(LongOperation[RecoverRequest, OfferResponse]):
         await self._save_phase(Phase.RECOVERING, "Mark the cluster as being recovered")
         # Accept a stale copy of the record, because the write above may have failed.
         key = self.cluster.record.key.any_copy
-        task = RecoverTask(
-            cluster=key, plan=plan, attempt_id=workflow.uuid4().hex[:16], automatic=self._is_automatic
-        )
+        task = RecoverTask(cluster=key, plan=plan, attempt_id=workflow.uuid4().hex[:16])
         unwritten_before = self.state.unwritten
         if Stage.WRITE_SIZES in plan.steps:
             # The child overwrites the restored MasterSet and NodePool sizes with the current ones. Mark that
@@ -114,14 +112,11 @@ class RecoverOperation(LongOperation[RecoverRequest, OfferResponse]):
         """Store the recovered cluster and the work that remains, and return to the phase Running."""
         plan = self._offer.plan
         scale_notes = self._reset_reconcile_state()
-        notes = (*result.notes, *scale_notes)
+        notes = (*self._describe_local_data(), *result.notes, *scale_notes)
         self._store_addon_health(result)
         self.state.unwritten = result.unwritten
         # Retiring the old machines also takes a backup, so schedule it even if there are none.
-        if result.old or workflow.patched("back-up-after-every-recovery"):
-            self.state.retiring = MachinesToRetire(
-                attempt_id=attempt_id, instance_ids=result.old, automatic=self._is_automatic
-            )
+        self.state.retiring = self._plan_retirement(result, attempt_id)
         self.cluster.update_record(machines=[result.machine])
         self.cluster.add_notes(
             f"{RECOVERED_FROM} {plan.backup.date} of {plan.source}{plan.describe_replay()}", *notes
@@ -129,10 +124,30 @@ class RecoverOperation(LongOperation[RecoverRequest, OfferResponse]):
         self.state.record = plan.apply_settings(self.cluster.record).with_network(result.network)
         self._end_change_and_follow_up(self._store_trust(result.trust))
         await self._save_phase(Phase.RUNNING, "Record the recovered cluster in the index")
-        if plan.local_volumes and not self._is_automatic:
-            notes = (f"deleted with the old machines: {', '.join(plan.local_volumes)}", *notes)
         self._log(started, note="; ".join(notes))
         self.state.reach(Phase.RUNNING)
+
+    def _plan_retirement(self, result: RecoveryResult, attempt_id: str) -> MachinesToRetire:
+        """Return the machines that may be deleted, with those that the previous recovery has left."""
+        plan, previous = self._offer.plan, self.state.retiring
+        ids, consented = result.old, plan.consented_volumes
+        # Another cluster's objects cannot complete the check of a recovery in place. Its machines are held.
+        if previous is not None and (plan.in_place or not previous.in_place):
+            ids, consented = (*previous.instance_ids, *ids), previous.consented | consented
+        return MachinesToRetire(
+            attempt_id=attempt_id, instance_ids=ids, in_place=plan.in_place, consented=consented
+        )
+
+    def _describe_local_data(self) -> tuple[str, ...]:
+        plan = self._offer.plan
+        if not plan.local_volumes:
+            return ()
+        fate = (
+            "local data whose loss was accepted"
+            if plan.deletes_volumes
+            else "old machines are held for local data"
+        )
+        return (truncate(f"{fate}: {'; '.join(plan.local_volumes)}"),)
 
     def _reset_reconcile_state(self) -> list[str]:
         """Discard the reconcile loop's state from before the recovery, and return notes for the user.

@@ -69,7 +69,7 @@ async def retry_unfinished_stages(cluster: ManagedCluster) -> str:
 
 
 async def retire_old_machines(cluster: ManagedCluster) -> bool:
-    """Back up the cluster, then delete the machines that a recovery stopped. Return True if this was due.
+    """Back up the cluster, then delete or hold what a recovery has stopped. Return True if this was due.
 
     Call it only when the masters need no step.
     """
@@ -91,9 +91,7 @@ async def retire_old_machines(cluster: ManagedCluster) -> bool:
         retry_at = workflow.now() + _RETIRE_RETRY_INTERVAL
         cluster.state.retiring = machines.model_copy(update={"after": retry_at})
         failure = describe_failure(error)
-    why = "the recovered cluster is complete and backed up"
-    if machines.automatic:
-        why += "; machines with local volumes are held"
+    why = "the recovered cluster is complete and backed up; machines with local data are held"
     cluster.log_operation("retire", _describe(machines), why, started, failure)
     return True
 
@@ -104,7 +102,8 @@ async def _retire(cluster: ManagedCluster, machines: MachinesToRetire) -> None:
         cluster=key,
         instance_ids=machines.instance_ids,
         attempt_id=machines.attempt_id,
-        automatic=machines.automatic,
+        in_place=machines.in_place,
+        consented=machines.consented,
     )
     async with cluster.tracker.step(RETIRE_OLD_MACHINES):
         summary = f"Delete {_describe(machines)}"[:MAX_SUMMARY_LENGTH]

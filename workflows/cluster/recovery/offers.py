@@ -93,11 +93,17 @@ class Offers:
             return
         if is_stale(offer) or offer.change != self._change_position:
             offer = await self._refresh(offer)
-        self.mark_approved(offer, request.approved_by or "an unknown user")
+        self.mark_approved(
+            offer, request.approved_by or "an unknown user", deletes_volumes=request.delete_local_volumes
+        )
 
-    def mark_approved(self, offer: Offer, approver: str) -> None:
-        """Queue the recovery. A running step still finishes, but no other starts."""
-        self._state.offer = offer.model_copy(update={"approved_by": approver})
+    def mark_approved(self, offer: Offer, approver: str, *, deletes_volumes: bool = False) -> None:
+        """Queue the recovery. A running step still finishes, but no other starts.
+
+        deletes_volumes: the approver also accepts the loss of the local volumes that the plan names.
+        """
+        plan = offer.plan.model_copy(update={"deletes_volumes": deletes_volumes})
+        self._state.offer = offer.model_copy(update={"approved_by": approver, "plan": plan})
         self._state.begin(RECOVER, Phase.RECOVERING)
         self._cluster.events.close_approval(approver)
 
@@ -125,7 +131,10 @@ class Offers:
             )
         except FailureError as error:
             return describe_failure(error)
-        self._publish(offer.model_copy(update={"plan": offer.plan.with_doubt(doubt)}))
+        if offer.plan.shown_volumes != failed.plan.shown_volumes:
+            # The user has seen only the volumes of the failed plan.
+            request = request.model_copy(update={"delete_local_volumes": False})
+        self._publish(offer.model_copy(update={"request": request, "plan": offer.plan.with_doubt(doubt)}))
         if self.is_approved:
             return f"backup {offer.plan.backup.date} is used instead, which loses {offer.plan.loss}"
         flag = f" {ALLOW_SHARED_RESOURCES}" if offer.plan.check_sharing(allowed=False) else ""
@@ -160,7 +169,9 @@ class Offers:
         if request.consented and not (
             plan.doubts or plan.check_sharing(allowed=request.allow_shared_resources)
         ):
-            self.mark_approved(offer, request.requested_by or "--yes")
+            self.mark_approved(
+                offer, request.requested_by or "--yes", deletes_volumes=request.delete_local_volumes
+            )
             return
         # The consent is used up. It must not approve a plan that replaces this one later.
         self._state.offer = offer.model_copy(

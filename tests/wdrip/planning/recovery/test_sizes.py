@@ -306,3 +306,9 @@ def test_a_protected_pool_whose_deletion_waits_is_recovered_with_its_protection(
 def test_pool_unprotected_and_deleted_does_not_come_back_protected():
     changes = planned(1, [pool("p", 2, deletionProtection=True)], kept(1))
     assert changes == SizeChanges(changed=(("p", {"deletionProtection": False}),), deleted=("p",))
+
+
+def test_a_consent_to_lose_local_data_that_was_withdrawn_does_not_come_back():
+    consenting, now = pool("p", 2, drain={"deleteLocalVolumes": True}), kept(1, pool("p", 2))
+    assert planned(1, [consenting], now).changed == (("p", {"drain": {"deleteLocalVolumes": None}}),)
+    assert planned(1, [consenting], kept(1, consenting)).changed == ()

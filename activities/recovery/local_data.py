@@ -1,0 +1,70 @@
+"""Reads the local data of the machines that a recovery replaces, while the old cluster still knows it."""
+
+from collections.abc import Sequence
+from contextlib import suppress
+
+from activities.api.session import cluster_api
+from activities.machine.local_data import read_cluster_data
+from activities.store.memory import read_memory
+from activities.support.clients import Clients
+from wdrip.clients.kubernetes.api import REACH_SECONDS
+from wdrip.clients.kubernetes.objects.custom_resources import node_pool_state
+from wdrip.errors import WdripError
+from wdrip.models.api.node_pool import NodePoolSpec
+from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.observation.cluster import MachineState, NodeState
+from wdrip.models.reconcile.local_data import NodeData
+from wdrip.models.recovery.plan import RecoveryPlan
+from wdrip.planning.recovery.local_data import shows_all_data, without_volumes
+from wdrip.planning.workloads.consent import may_destroy
+
+
+def read_protected_data(
+    clients: Clients,
+    record: ClusterRecord,
+    plan: RecoveryPlan,
+    machines: Sequence[MachineState],
+    *,
+    live: bool,
+) -> dict[str, NodeData]:
+    """Return the data of the machines that must not be destroyed, by instance id.
+
+    live: ask the old API server. Without it, or if it does not respond, what was last seen counts.
+    """
+    nodes = [machine.node_name for machine in machines]
+    try:
+        memory = read_memory(clients, record.key).memory
+    except WdripError as error:
+        # Nothing else knows where a pod that is gone has left data.
+        unknown = NodeData(unknown=str(error))
+        return {one.instance_id: unknown for one in machines if not may_destroy(one, unknown, None)}
+    if live and nodes:
+        found = read_cluster_data(clients, record, nodes)
+    else:
+        found = {node: memory.recall_data(node) for node in nodes}
+    remaining = []
+    for machine in machines:
+        data = without_volumes(found[machine.node_name], plan.consented_volumes.get(machine.instance_id, ()))
+        has_never_joined = machine.instance_id in memory.machines.keys() - memory.joined
+        # The check before the deletion reads the recovered cluster, and holds the machine if that fails.
+        if has_never_joined or shows_all_data(plan, machine.created):
+            data = data.model_copy(update={"unknown": ""})
+        if not may_destroy(machine, data, None):
+            remaining.append((machine, data))
+    by_name, pools = _read_consent(clients, record) if live and remaining else ({}, {})
+    return {
+        machine.instance_id: data
+        for machine, data in remaining
+        if not may_destroy(machine, data, by_name.get(machine.node_name), pools.get(machine.node_pool))
+    }
+
+
+def _read_consent(
+    clients: Clients, record: ClusterRecord
+) -> tuple[dict[str, NodeState], dict[str, NodePoolSpec]]:
+    """Return the Nodes and the pools' specs by name. Consent that cannot be read does not count."""
+    with suppress(WdripError), cluster_api(clients, record) as api:
+        api.request_seconds = REACH_SECONDS
+        pools = {pool.name: pool.spec for pool in map(node_pool_state, api.node_pools())}
+        return {node.name: node for node in api.nodes()}, pools
+    return {}, {}

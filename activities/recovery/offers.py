@@ -32,6 +32,7 @@ from wdrip.models.base.stored import NotUnderstoodError, read_stored
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.reconcile.decision import Wait
 from wdrip.models.recovery.plan import RecoverRequest, RecoveryPlan, SizesChoice
+from wdrip.models.recovery.stages import with_last_changes
 from wdrip.planning.recovery import doubts
 from wdrip.planning.recovery.approval import decide_auto_approval
 from wdrip.planning.recovery.local_data import with_local_volumes
@@ -97,7 +98,7 @@ class RecoveryOffers(ActivityGroup):
         if sizes.choice is SizesChoice.BACKUP and plan.in_place:
             plan = plan.with_doubt(doubts.describe_withdrawn_consent(at_backup, current))
         plan = plan.model_copy(update={"sizes": sizes, "newest": task.request.is_for_newest})
-        return self._add_source_details(self._add_local_volumes(plan, record), record)
+        return with_last_changes(self._add_source_details(self._add_local_volumes(plan, record), record))
 
     def _repeat_recovery(
         self, task: OfferTask, record: ClusterRecord, store: BackupStore, restored: RestoredState

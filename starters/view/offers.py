@@ -5,7 +5,6 @@ import sys
 from starters.runtime.logging import log
 from starters.runtime.terminal import confirm, wrap_for_terminal
 from starters.runtime.times import format_utc_and_local
-from starters.shared.local_data import OPTION as DELETE_LOCAL_VOLUMES
 from starters.view.documents import TABLES, format_document
 from wdrip.models.cluster.reference import ClusterRef
 from wdrip.models.recovery.plan import (
@@ -89,10 +88,10 @@ def _describe_local_data(plan: RecoveryPlan) -> list[str]:
     lines = [f"local data: {volume}" for volume in plan.local_volumes]
     if plan.consented_volumes:
         lines.append(
-            f"the volumes that are named here are deleted with their machines ({DELETE_LOCAL_VOLUMES})"
+            "the volumes that are named here are deleted with their machines (--delete-local-volumes)"
         )
     elif lines:
-        option = f"; {DELETE_LOCAL_VOLUMES} deletes them with the volumes that are named here"
+        option = "; --delete-local-volumes deletes them with the volumes that are named here"
         held = "these machines are held: they stay stopped and billed until you release them"
         lines.append(held + (option if plan.shown_volumes else ""))
     return lines

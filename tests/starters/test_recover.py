@@ -8,7 +8,6 @@ from typing import Any
 import pytest
 
 from starters import approve, recover
-from starters.shared.local_data import OPTION
 from starters.view.offers import describe_plan, describe_sizes
 from tests.starters.conftest import User
 from tests.starters.errors import assert_invalid, error_line
@@ -26,6 +25,8 @@ from wdrip.models.recovery.stages import list_stages
 from wdrip.planning.recovery.local_data import with_local_volumes
 
 __all__ = ["cluster"]
+
+OPTION = "--delete-local-volumes"
 
 
 # --- refused --------------------------------------------------------------------------------------

@@ -15,7 +15,7 @@ from activities.tasks import (
     RetireTask,
     SizesTask,
 )
-from tests.world.backup_activities import BackupActivities
+from tests.world.last_changes_activities import LastChangesActivities
 from tests.world.machines import Host
 from tests.world.world import World
 from wdrip import names
@@ -28,6 +28,7 @@ from wdrip.models.observation.addon import AddonHealth
 from wdrip.models.reconcile.decision import Wait
 from wdrip.models.reconcile.memory import Memory
 from wdrip.models.recovery.plan import RecoveryPlan, RestoredEtcd
+from wdrip.models.recovery.stages import with_last_changes
 from wdrip.planning.recovery.approval import decide_auto_approval, describe_quorum_return
 from wdrip.planning.recovery.doubts import describe_newer_backup
 from wdrip.planning.recovery.plan import RecoveryTarget, plan_recovery, resolve_source
@@ -36,7 +37,7 @@ from wdrip.planning.recovery.sizes import compare_sizes, plan_sizes
 _VERSIONS = ("v1.20.2", "3.4.23")
 
 
-class RecoveryActivities(BackupActivities):
+class RecoveryActivities(LastChangesActivities):
     """Offers, proves, switches and takes back. Rules that must hold are the cluster's `broken_rules`."""
 
     def __init__(self, world: World) -> None:
@@ -62,7 +63,9 @@ class RecoveryActivities(BackupActivities):
             now = self._world.kept_objects.get(task.cluster.name)
             sizes = compare_sizes(task.request.sizes, self._at_backup(), now, task.wanted_masters)
             plan = plan.with_doubt(describe_newer_backup(plan, index) if task.request.is_for_newest else "")
-            return plan.model_copy(update={"sizes": sizes, "newest": task.request.is_for_newest})
+            return with_last_changes(
+                plan.model_copy(update={"sizes": sizes, "newest": task.request.is_for_newest})
+            )
 
     @activity.defn(no_thread_cancel_exception=True)
     def judge_consent(self, task: PolicyApprovalTask) -> PolicyApproval:

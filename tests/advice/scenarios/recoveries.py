@@ -63,6 +63,8 @@ SCENARIOS: dict[tuple[str, str], tuple[int, list[str]]] = {
             _ACTIVITY + "test_offers.py::test_the_advice_to_restore_anyway_includes_the_deltas",
             _ACTIVITY
             + "test_offers.py::test_the_unverified_backup_of_a_deleted_cluster_is_offered_as_advised",
+            _ACTIVITY + "test_last_changes.py::"
+            "test_changes_that_cannot_be_taken_end_the_recovery_and_the_advised_one_leaves_them_out",
             _ACTIVITY + "test_settings.py::test_plan_without_the_encryption_setting_builds_nothing",
             _ACTIVITY + "test_versions.py::test_nothing_is_built_for_a_backup_that_the_package_cannot_read",
         ],

@@ -86,14 +86,14 @@ def with_mounts(
             survey = _survey(clients, record, survey, observed, mounts)
         surveyed = set(survey.digests)
     found = {node: mounts.recall(node) for node in {*mounts.nodes, *(surveyed - memory.local_data.keys())}}
-    has_new_claims = any(not volume.name for volumes in found.values() for volume in volumes)
+    has_new_claims = any(not one.name for volumes in (memory.local_data | found).values() for one in volumes)
     is_due = bool(nodes) and _is_due(survey.located, LOCATE_EVERY, observation.at)
     if (has_new_claims or is_due) and (locations := _locate(clients, record, observed)) is not None:
         names = {*found, *memory.local_data}
         found = {node: locations.find_data(node, (), mounts.recall(node)).volumes for node in names}
         # Whether the volumes of a missing Node were lost with it is decided when its machine is examined.
         for node in names.difference(node.name for node in nodes):
-            found[node] = found[node] or tuple(memory.local_data.get(node, ()))
+            found[node] = found[node] or tuple(one for one in memory.local_data.get(node, ()) if one.name)
         survey = survey.model_copy(update={"located": observation.at}) if is_due else survey
     changed = {node: found[node] for node in sorted(found) if found[node] != memory.local_data.get(node)}
     update = {"mounts": changed, "survey": survey}

@@ -161,6 +161,17 @@ def test_failed_survey_delays_nothing_and_is_repeated(cluster, monkeypatch):
     assert [volume.describe() for volume in cluster.memory.local_data[node]] == [DATA]
 
 
+def test_claim_counts_as_local_only_until_its_volume_can_be_read(cluster, monkeypatch):
+    node = cluster.start(1)[0]
+    cluster.add_database(node, {"nfs": {}}, "")
+    with monkeypatch.context() as patch:
+        patch.setattr(cluster.api, "list_volumes", forbid)
+        cluster.run(1)
+    assert [volume.claim for volume in cluster.memory.local_data[node]] == ["default/data-db"]
+    cluster.run(1)
+    assert cluster.memory.local_data[node] == ()
+
+
 def test_deleted_persistent_volume_is_forgotten_within_an_hour(cluster):
     node = cluster.start(1)[0]
     cluster.add_database(node)

@@ -49,7 +49,7 @@ _WITHOUT_DATA = re.compile(
         translate(f"{path}/*") for path in (*_SYSTEM, *_CONTAINERS, *_POD_NETWORKS, *_DRIVERS, *_COLLECTORS)
     )
 )
-_DISKS = re.compile(r"/dev/(vd[a-z]|sd[a-z]|xvd[a-z]|nvme\d+n|md\d|(disk|mapper)/.)")
+_DISKS = re.compile(r"/dev/(vd[a-z]|sd[a-z]|xvd[a-z]|nvme\d+n|md\d|disk/[^/]+/|mapper/(?!control$))")
 """Block devices, which a database or a storage system may use without a file system."""
 
 

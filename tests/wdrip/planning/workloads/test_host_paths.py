@@ -33,6 +33,7 @@ AGENTS = {
     "nvidia": "/var/lib/kubelet/device-plugins /run/nvidia/mps /run/nvidia/mps/shm /var/run/cdi "
     "/usr/local/nvidia /var/lib/kubelet/pod-resources /dev/char /dev/nvidia0",
     "node-problem-detector": "/var/log/ /dev/kmsg /etc/localtime /usr/share/zoneinfo/Asia/Shanghai",
+    "an LVM driver": "/dev/mapper/control /dev/disk/by-id /run/lvm /etc/lvm",
     "velero": "/var/lib/kubelet/pods /var/lib/kubelet/plugins",
     "a build": "/var/run/docker.sock /srv/agent/agent.sock /tmp",
 }

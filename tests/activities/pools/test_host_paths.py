@@ -1,5 +1,6 @@
 """What a pod writes to a `hostPath` holds its machine, also after the pod is gone."""
 
+from dataclasses import replace
 from datetime import timedelta
 
 import pytest
@@ -180,3 +181,14 @@ def test_deleted_persistent_volume_is_forgotten_within_an_hour(cluster):
     cluster.api.pods, cluster.api.replicas["db"], cluster.api.volumes = [], 0, []
     cluster.run(61)
     assert cluster.memory.local_data[node] == ()
+
+
+def test_data_on_a_spot_instance_is_reported_before_and_after_its_loss(cluster):
+    node = start_with_data(cluster, pod_stays=True)
+    machines, instance_id = cluster.cloud.machines.machines, instance_of(node)
+    machines[instance_id] = replace(machines[instance_id], spot=True)
+    cluster.run(7)
+    assert "destroys the hostPath /srv/db;" in cluster.conditions()["LocalVolumesAtRisk"]
+    del machines[instance_id]
+    cluster.api.delete_node(node)
+    assert f"{instance_id} is gone with the hostPath /srv/db;" in cluster.run(3).message

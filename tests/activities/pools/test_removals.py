@@ -234,11 +234,14 @@ def test_blocked_drain_does_not_delay_finished_removals(
     assert cloud.api.node_items[node]["spec"]["unschedulable"] is True
 
 
+@pytest.mark.parametrize("during_the_drain", [False, True])
 @pytest.mark.parametrize("desired", [None, 0], ids=["a user's", "the autoscaler's"])
 def test_machine_whose_pods_cannot_be_listed_stays_and_the_step_ends(
-    cloud, node, shrink, monkeypatch, desired
+    cloud, node, shrink, monkeypatch, desired, during_the_drain
 ):
     def fails(*_arguments, **_options):
+        if during_the_drain and not cloud.api.node_items[node]["spec"].get("unschedulable"):
+            return []
         raise TemporaryError("cannot list the pods: InternalError")
 
     monkeypatch.setattr(cloud.api, "list_pods", fails)
@@ -247,4 +250,5 @@ def test_machine_whose_pods_cannot_be_listed_stays_and_the_step_ends(
     assert attempt.outcome is Outcome.FAILED
     assert "pods: InternalError" in attempt.detail
     assert "i-w" in cloud.machines.machines
-    assert cloud.api.node_items[node]["spec"]["unschedulable"] is False
+    # A Node whose local data is unknown is not even cordoned.
+    assert cloud.api.node_items[node]["spec"].get("unschedulable") is (False if during_the_drain else None)

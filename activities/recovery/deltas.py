@@ -65,14 +65,23 @@ def find_newest_point(
     upgraded: True if some deltas were written after an upgrade, so that the target cannot read them.
     until: the state that the last recovery restored. The deltas after it are what that recovery undid.
     """
-    if not base.history or (until and (until.history != base.history or until.revision <= base.revision)):
+    if until and (until.history != base.history or until.revision <= base.revision):
         return None
+    if not base.history:
+        return until and _falling_short(_without_deltas(base, ""), until)
     doubted = find_doubt(index.of_cluster(base.cluster_uid).entries, base.history)
     if (doubted or split) and until is None:
         doubt = doubted.delta_doubt if doubted else "etcd is split, so the deltas of both sides may be mixed"
         return _without_deltas(base, f"{doubt}; `--at TIME` replays them anyway")
     if upgraded:
         return _without_deltas(base, "they span an upgrade; `--at TIME` selects a time before it")
+    return _read_point(bucket, base, index, until)
+
+
+def _read_point(
+    bucket: Bucket, base: BackupEntry, index: BackupIndex, until: RestoredState | None
+) -> PointInTime | None:
+    """Read the point from the deltas; if they cannot be read, return the snapshot's own with a warning."""
     try:
         if (earlier_replay_failure := bucket.get(_failure_key(base))) is not None:
             return _without_deltas(base, earlier_replay_failure.decode(errors="replace"))
@@ -133,10 +142,19 @@ def _describe_later_recorder(store: TimelineStore, base: BackupEntry, point: Poi
 
 
 def _read_restored_point(store: TimelineStore, base: BackupEntry, restored: RestoredState) -> PointInTime:
-    """Return the state that the last recovery restored. Raises InvalidInput if its deltas are lost."""
+    """Return the state that the last recovery restored, or the last one before it that the deltas reach."""
+    newest = resolve_newest(store.load(), base) or _without_deltas(base, "")
+    if newest.revision < restored.revision:
+        return _falling_short(newest, restored)
     with suppress(TemporaryError):
         store.resolve_revision(restored.history, restored.revision)
     return PointInTime(date=base.date, history=base.history, revision=restored.revision, time=restored.time)
+
+
+def _falling_short(point: PointInTime, restored: RestoredState) -> PointInTime:
+    """Add the warning that the last recovery restored more, as it does with the old masters' last changes."""
+    warning = f"the last recovery restored revision {restored.revision}, which no backup or delta reaches"
+    return point.model_copy(update={"warning": warning})
 
 
 @contextmanager

@@ -18,13 +18,18 @@ def remember_recovery(bucket: Bucket, task: StageCall) -> None:
         return
     # Count unfinished backups too, because their snapshots come from the old masters.
     dates = (names.backup_date(name, key) for key in BackupStore(bucket, name).sizes())
+    revision, time = (point.revision, point.time) if point else (backup.revision, backup.taken_at)
+    # After an earlier recovery from this backup, the old masters' revisions are not those of its deltas.
+    is_repeated = last.restored is not None and backup.date <= last.restored.replaced_until
+    if task.last_changes and not is_repeated:
+        revision, time = task.last_changes.revision, task.last_changes.time
     restored = RestoredState(
         attempt_id=task.attempt_id,
         source=backup.name,
         date=backup.date,
         history=backup.history,
-        revision=(point or backup).revision,
-        time=point.time if point else backup.taken_at,
+        revision=revision,
+        time=time,
         replaced_until=max(dates, default=""),
     )
     if point is not None:

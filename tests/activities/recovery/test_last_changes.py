@@ -15,8 +15,11 @@ from activities.machine import run_command
 from activities.recovery import last_changes
 from activities.recovery.identity import RecoveryIdentity
 from activities.recovery.last_changes import RecoveryLastChanges
+from activities.recovery.last_recovery import remember_recovery
 from activities.recovery.objects import RecoverySizes
-from tests.activities.recovery.offers import make_advised_offer
+from activities.runtime.stage_activity import StageCall
+from tests.activities.recovery.edits import after, record_edits
+from tests.activities.recovery.offers import make_advised_offer, make_offer
 from tests.activities.recovery.recoveries import ATTEMPT, NEWEST, secrets_of
 from tests.activities.scripted import pool_item
 from wdrip import names
@@ -244,3 +247,24 @@ def test_a_pool_that_was_scaled_during_the_recovery_keeps_its_size(old, recovery
     task = old.task.model_copy(update={"last_changes": reached})
     recovery.run(RecoverySizes(recovery.cloud.clients()).write_sizes, task.sizes)
     assert api.pools["p"]["spec"]["infra"]["desiredCapacity"] == size
+
+
+@pytest.mark.parametrize(("taken", "revision", "is_short"), [(102, 102, False), (105, 103, True)])
+def test_the_last_changes_are_offered_again_as_far_as_deltas_have_them(recovery, taken, revision, is_short):
+    recovery.cloud.oss.provider = recovery.cloud.provider("")
+    record_edits(recovery, recovery.record)
+    changes = LastChanges(revision=taken, time=after(40))
+    plan = make_offer(recovery, at=after(15))
+    remember_recovery(
+        recovery.cloud.oss, StageCall(recovery.record, plan, "first", None, last_changes=changes)
+    )
+    again = make_offer(recovery)
+    assert (again.point.revision, bool(again.doubts)) == (revision, is_short)
+
+
+def test_last_changes_that_no_delta_has_are_not_dropped_silently(recovery):
+    recovery.back_up(NEWEST, revision=200)
+    changes = LastChanges(revision=205, time=after(40))
+    stage = StageCall(recovery.record, make_offer(recovery), "first", None, last_changes=changes)
+    remember_recovery(recovery.cloud.oss, stage)
+    assert "restored revision 205" in make_offer(recovery).doubts[0]

@@ -37,6 +37,15 @@ SCENARIOS: dict[tuple[str, str], tuple[int, list[str]]] = {
         1,
         [_FROM_RUNNING + "answer_at_the_terminal_is_not_enough"],
     ),
+    ("starters/view/offers.py", "--delete-local-volumes"): (
+        2,
+        [
+            "tests/starters/test_recover.py"
+            "::test_only_the_option_of_the_approving_command_consents_to_the_loss_of_local_data",
+            "tests/activities/recovery/test_local_volumes.py"
+            "::test_consent_deletes_the_machine_with_the_volumes_that_were_shown",
+        ],
+    ),
     ("starters/view/offers.py", "--sizes backup"): (
         2,
         [
@@ -106,5 +115,4 @@ MENTIONS: dict[tuple[str, str], tuple[int, str]] = {
     ("starters/upgrade.py", "--back"): (1, "a usage error lists the operations"),
     ("starters/view/offers.py", "--sizes backup"): (1, "says what the flag that was given does"),
     ("wdrip/planning/change/plan.py", "--back"): (1, "says how far a rollback would reach"),
-    ("wdrip/planning/change/plan.py", "--ignore-preflight"): (1, "says what the flag that was given loses"),
 }

@@ -90,6 +90,10 @@ PARTS = {
     "healing": Part("six faults at once, untagged machines", 25, _e2e("healing")),
     "lost-masters": Part("released and switched-off masters", 20, _e2e("lost_masters")),
     "pools": Part("node pools and the autoscaler", 20, _e2e("node_pools")),
+    "local-data": Part("a database survives each request for its removal", 10, _e2e("local_data")),
+    "second-computer": Part(
+        "a recovery with nothing but ~/.wdrip/config", 5, _e2e("second_computer"), (NEWEST_VERSION,)
+    ),
     "node-setup": Part("own files and commands, their rollout and recovery", 20, _e2e("node_setup"), _BOTH),
     "spot": Part("reclaimed spot instances, and the fallback", 25, _e2e("spot"), _BOTH),
     "recovery": Part("recovery in place and onto another cluster", 25, _e2e("recovery")),

@@ -1,4 +1,4 @@
-"""What a release has stored opens whole, and is written back so that the release can read it again.
+"""What a release has stored opens whole, unchanged or by a migration.
 
 The files were written by each release's own code, with every field set: see `write_stored.py`.
 """
@@ -30,6 +30,14 @@ JSON_DOCUMENTS = [
     if not file.endswith(".yaml") and (release, kind) != (V0_2_0, "state")
 ]
 
+MOVED = {".mounted_claims.": ".local_data.", ".machines_with_data.": ".lost_volumes."}
+"""The fields that a migration moves, each with the field in which its values must then be."""
+DROPPED = (
+    # It told a user's scale-down from others, which no longer decides anything.
+    ".limit_changed",
+)
+"""The fields that held nothing of the user's, and that nothing reads any more."""
+
 
 def known_content(value):
     """Return a model as JSON, without the unknown fields and enum values that it only preserves."""
@@ -58,7 +66,16 @@ def leaves(value, path=""):
 def lost(stored, found):
     """Return the paths of the stored values that are missing from `found`, or differ there."""
     present = leaves(found)
-    return [path for path, value in leaves(stored).items() if present.get(path, ...) != value]
+
+    def is_moved(path, value):
+        places = (path.partition(old)[0] + new for old, new in MOVED.items() if old in path)
+        return any(key.startswith(place) and now == value for place in places for key, now in present.items())
+
+    return [
+        path
+        for path, value in leaves(stored).items()
+        if present.get(path, ...) != value and not is_moved(path, value) and not path.endswith(DROPPED)
+    ]
 
 
 def read_json(release, kind):
@@ -142,5 +159,5 @@ def test_this_code_can_be_recorded_and_writes_every_field_of_the_last_release(tm
     for file in release.rglob("*.json"):
         written = tmp_path / file.relative_to(release)
         missing = leaves(json.loads(file.read_text())).keys() - leaves(json.loads(written.read_text())).keys()
-        assert not missing, written.name
+        assert not {path for path in missing if not any(old in path for old in (*MOVED, *DROPPED))}, written
     assert len((tmp_path / KEY_FILE).read_text()) == len((release / KEY_FILE).read_text())

@@ -24,7 +24,7 @@ from wdrip.planning.recovery.plan import (
     resolve_source,
     with_deltas,
 )
-from workflows.cluster.state import Retiring
+from workflows.cluster.state import MachinesToRetire
 
 NOW = datetime(2021, 10, 2, 10, 30, tzinfo=UTC)
 SOURCE = RecoverySource(CLUSTER, "uid", "key-1")
@@ -331,7 +331,7 @@ def test_date_decides_which_source_cluster_is_meant() -> None:
 
 
 def test_old_machines_are_deleted_only_when_all_masters_are_complete() -> None:
-    retiring = Retiring(attempt_id="a", instance_ids=("i-old",))
+    retiring = MachinesToRetire(attempt_id="a", instance_ids=("i-old",))
     later = retiring.model_copy(update={"after": NOW + timedelta(minutes=1)})
     assert retiring.is_due(NOW)
     assert not later.is_due(NOW)

@@ -235,6 +235,7 @@ async def test_change_that_only_the_bucket_knows_is_continued(database: Database
     await change.apply(stage, config=change.config_of(stage, change.ARGUMENT))
     await stage.until_called("join_etcd")
     await database.restore()
+    stage.world.cluster.tick()
 
     assert (await change.until_ended(stage)).phase is ChangePhase.DONE
     assert not change.outdated_masters(stage) and "launch_master" not in stage.world.calls
@@ -300,6 +301,7 @@ async def test_cluster_that_was_deleted_since_does_not_come_back(database: Datab
     with running_hook() as hook:
         notify(stage, hook)
         await database.restore()
+        stage.world.cluster.tick()
         assert "is deleted" in await stage.result()
         assert [event["reason"] for event in hook.events()] == ["continue"]
     assert (stage.world.index, stage.world.billed(), stage.world.history) == ({}, [], history)

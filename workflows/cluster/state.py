@@ -179,7 +179,7 @@ class ReconcileState(BaseModel):
 
 
 class MachinesToRetire(BaseModel):
-    """The machines that a recovery stopped. They may be deleted once the cluster is complete and backed up."""
+    """The machines that a recovery stopped. They may go once the cluster is complete and backed up."""
 
     model_config = ConfigDict(extra="ignore", frozen=True)
 

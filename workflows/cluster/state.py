@@ -187,8 +187,6 @@ class MachinesToRetire(BaseModel):
     instance_ids: tuple[str, ...]
     after: AwareDatetime | None = None
     """The time of the next try, after a failed one."""
-    automatic: bool = Field(default=False, exclude_if=lambda automatic: not automatic)
-    """See `RecoverTask.automatic`."""
     in_place: bool = True
     """False if the cluster now has another cluster's objects, which say nothing about these machines."""
     consented: dict[str, tuple[str, ...]] = Field(default_factory=dict)

@@ -49,7 +49,9 @@ class Cluster:
         def is_taken() -> bool:
             return store.index().entries[0].date != before
 
-        self.stack.temporal("schedule", "trigger", "--schedule-id", names.backup_schedule_id(NAME))
+        # The schedule's last run may still be checking whether a drill is due.
+        schedule = names.backup_schedule_id(NAME)
+        self.stack.temporal("schedule", "trigger", "--schedule-id", schedule, "--overlap-policy", "AllowAll")
         self.stack.until(is_taken, 60, "the schedule's backup")
         self.stack.temporal("workflow", "result", "--workflow-id", names.backup_workflow_id(NAME))
         return store.index().entries[0].date

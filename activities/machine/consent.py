@@ -38,7 +38,7 @@ def check_local_volumes(
         return ""
     name = machine.node_name
     data = read_node_data(api, name, recall_mounts(clients, record.key).get(name, ()))
-    if may_destroy(machine, data, None) and not machine.delete_local_volumes:
+    if not data.volumes and not data.unknown:
         return ""
     node = api.node(name)
     if node is None and not data.volumes and not _may_have_joined(clients, record, machine):

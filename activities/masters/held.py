@@ -1,7 +1,5 @@
 """Holding the machine of a former master for its local volumes, and deleting it once it is released."""
 
-from collections.abc import Sequence
-
 from activities.delete.teardown import delete_instances
 from activities.machine.local_data import read_node_data, recall_mounts
 from activities.machine.lookup import cluster_tags
@@ -13,9 +11,8 @@ from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.errors import PermanentError
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import MachineState, RetiredMachine
-from wdrip.models.observation.workload import LocalVolume
 from wdrip.planning.facts.subscriptions import why_subscription_holds
-from wdrip.planning.masters.held import NODE_LOST, find_held_data, make_hold_tag, why_still_held
+from wdrip.planning.masters.held import find_held_data, make_hold_tag, why_still_held
 from wdrip.planning.workloads.consent import describe_deleted
 
 
@@ -32,40 +29,15 @@ def hold_master(ecs: EcsClient, api: ClusterApi, machine: MachineState, held_for
     return why_subscription_holds(machine) or "the machine is held for its local data, not deleted"
 
 
-def hold_if_needed(
-    ecs: EcsClient,
-    api: ClusterApi,
-    machine: RetiredMachine,
-    remembered: Sequence[LocalVolume] = (),
-    *,
-    user_requested: bool = True,
-) -> RetiredMachine:
-    """Read a retired machine's Node and volumes, and tag the machine as held if it must not be deleted.
-
-    A held machine is out of service, but is kept for its local data or its subscription.
-    remembered: its entry in `recall_mounts`.
-    Returns the updated machine. Raises the client's errors.
-    """
-    if not machine.node_name:
-        raise PermanentError(f"ECS shows no address of {machine.instance_id}, so its volumes are unknown")
-    current = with_data(api, machine, remembered).model_copy(update={"node": api.node(machine.node_name)})
-    if not current.has_node and not user_requested:
-        current = current.model_copy(update={"hold": NODE_LOST})
-    if why_still_held(current):
-        ecs.tag_instances(
-            [machine.instance_id], {names.TAG_HELD: current.hold or make_hold_tag(current.data)}
-        )
-    return current
-
-
 def release(clients: Clients, record: ClusterRecord, api: ClusterApi, machine: RetiredMachine) -> str:
     """Delete a held machine, unless a fresh check says to keep holding it. Return a note for the history."""
-    ecs = clients.ecs(record.provider)
-    current = hold_if_needed(ecs, api, machine, recall_mounts(clients, record.key).get(machine.node_name, ()))
-    if why := why_still_held(current, record.name):
+    if name := machine.node_name:
+        remembered = recall_mounts(clients, record.key).get(name, ())
+        machine = with_data(api, machine, remembered).model_copy(update={"node": api.node(name)})
+    if why := why_still_held(machine, record.name):
         return why
-    delete_retired(ecs, record, (machine.instance_id,))
-    return describe_deleted(find_held_data(current))
+    delete_retired(clients.ecs(record.provider), record, (machine.instance_id,))
+    return describe_deleted(find_held_data(machine))
 
 
 def delete_retired(ecs: EcsClient, record: ClusterRecord, instance_ids: tuple[str, ...]) -> None:

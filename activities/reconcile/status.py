@@ -151,7 +151,7 @@ def digest(task: StatusTask, chosen: Decision) -> str:
         task.masters.model_dump_json(),
         sorted((machine, certificate.ends) for machine, certificate in task.memory.certificates.items()),
         chosen.model_dump_json(),
-        sorted((machine.instance_id, machine.status) for machine in observation.machines),
+        sorted((machine.instance_id, machine.status, machine.price) for machine in observation.machines),
         sorted((node.name, node.ready, node.unschedulable) for node in observation.nodes or ()),
         sorted(
             (member.id, member.learner, member.leader, member.health) for member in observation.members or ()

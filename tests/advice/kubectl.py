@@ -16,7 +16,7 @@ def find_command(message: str) -> str:
 def release(stage: WorkloadStage, message: str) -> None:
     """Give the machine that the message's `wdrip release` names the tag which that command sets."""
     ((cluster, machine),) = re.findall(r"`wdrip release (\S+) (\S+)`", message)
-    assert (cluster, machine in stage.cluster.hosts) == (stage._record().name, True)
+    assert (cluster, machine in stage.cluster.hosts) == (stage._record().config.clusterid, True)
     stage.cluster.released.add(machine)
 
 

@@ -52,7 +52,7 @@ def plan_held(plane: ControlPlane) -> Iterator[Act | Wait]:
             yield _plan_release(plane, machine)
 
 
-def why_still_held(machine: RetiredMachine, cluster: str = "NAME") -> str:
+def why_still_held(machine: RetiredMachine, cluster: str) -> str:
     """Return why a retired machine is held; empty once a user has consented, or has deleted its volumes."""
     data = find_held_data(machine)
     if machine.subscribed_until or may_destroy(machine, data, machine.node):

@@ -467,7 +467,7 @@ def test_a_stopped_machine_that_is_held_without_a_node_does_not_undo_a_later_del
         deleted = stage.cluster.workers(POOL)[1]
         stage.happen([DeletesNode(0, 2)])
         stage.run(20 * MINUTE)
-        assert (deleted.id in stage.loop.memory.held, len(stage.sound(POOL))) == (True, 1)
+        assert deleted.id not in stage.cluster.hosts
 
 
 @pytest.mark.parametrize("pool", ["", POOL], ids=["masters", "pool"])

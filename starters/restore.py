@@ -59,7 +59,7 @@ _WAIT_SECONDS = 600
     help="With -f: restore load balancers and cloud volumes even if that cluster still runs.",
 )
 @click.option("--dry-run", is_flag=True, help="Show the plan, and change nothing.")
-@click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
+@click.option("--yes", is_flag=True, help="Do not ask. An older or doubted state is then not restored.")
 @click.option(
     "--wait", is_flag=True, help="Wait until the selected workloads are Ready; fail if they are not."
 )
@@ -217,7 +217,8 @@ def _show_plan(
     from wdrip.models.objects.reports import PlannedObject
 
     for note in plan.notes:
-        log(f"note: {note}")
+        if note not in plan.doubts:
+            log(f"note: {note}")
     if request.dry_run:
         print_plan(plan, session.read(plan.objects, PlannedObject), cascade, output)
     elif plan.changes:
@@ -225,6 +226,9 @@ def _show_plan(
         file = sys.stdout if output in TABLES else sys.stderr
         print_plan_table(plan, session.read(plan.objects, PlannedObject), cascade, output, file)
         file.flush()
+    # The doubts come last, directly before the question.
+    for doubt in plan.doubts:
+        log(f"warning: {doubt}")
 
 
 def _ask(run: "ObjectsRun[RestoreResult]", request: "RestoreRequest", plan: "RestorePlan") -> bool:

@@ -5,14 +5,14 @@ from contextlib import suppress
 from datetime import datetime, timedelta
 
 from temporalio import workflow
-from temporalio.exceptions import FailureError, WorkflowAlreadyStartedError
+from temporalio.exceptions import ApplicationError, FailureError, WorkflowAlreadyStartedError
 
 with workflow.unsafe.imports_passed_through():
     from activities.objects.apply import Restores
     from activities.objects.plan import RestorePlans
     from activities.objects.search import ObjectSearches
     from wdrip import names
-    from wdrip.failures import INVALID_INPUT
+    from wdrip.failures import INVALID_INPUT, PERMANENT
     from wdrip.models.backup.index import BackupEntry
     from wdrip.models.cluster.reference import find_mismatch, find_missing_field
     from wdrip.models.objects.reports import (
@@ -134,13 +134,15 @@ class RestoreObjects:
         """Plan the restore. If the request turns out to be invalid, close the sandbox before failing."""
         self._run.show(waiting_for="the plan")
         try:
-            return await run_activity(
+            stored = await run_activity(
                 RestorePlans.plan_restore, task, "Plan the restore", READ_DEADLINE, Queue.BACKUPS
             )
         except FailureError as error:
             if failure_type(error) == INVALID_INPUT:
                 await close_sandbox(task.request.cluster)
             raise
+        plan = stored.plan.model_copy(update={"doubts": task.found.doubts})
+        return stored.model_copy(update={"plan": plan})
 
     async def _restore(self, stored: StoredPlan) -> RestoreResult:
         """Wait for approval if the plan needs it, apply the plan, and record the outcome in the history."""
@@ -152,6 +154,8 @@ class RestoreObjects:
             # Nothing will be written, so no approval or history entry is needed.
             return await self._apply(stored)
         reject_if(plan.check_sharing(allowed=request.allow_shared_resources))
+        if request.consented and (refusal := plan.check_consent()):
+            raise ApplicationError(str(refusal), type=PERMANENT, non_retryable=True)
         if not await self._await_approval():
             return RestoreResult(plan=plan)
         started = workflow.now()

@@ -5,7 +5,7 @@ from enum import StrEnum
 
 from pydantic import AwareDatetime, BaseModel, ConfigDict, Field
 
-from wdrip.errors import InvalidInput
+from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.backup.shared_resources import SharedResources
 from wdrip.models.backup.timeline import PointInTime, format_exact_time
 from wdrip.models.base.text import Text, abbreviate_list
@@ -98,6 +98,8 @@ class FoundBackup(_Model):
     dump: ObjectDump
     notes: tuple[Text, ...] = ()
     """Why newer backups are not used, and which kinds could not be read."""
+    doubts: tuple[Text, ...] = ()
+    """Why this state may be older than the one that was asked for, or wrong."""
     whole_dump: ObjectDump | None = Field(None, exclude_if=lambda dump: dump is None)
     """The same backup with all namespaces, if a restore must look for dependents outside of `dump`."""
 
@@ -168,10 +170,21 @@ class RestorePlan(_Report):
     """The first warnings, each with the objects to which it applies."""
     cascade: PlannedCascade | None = Field(None, exclude_if=lambda cascade: cascade is None)
     """None if the deletion of the selected objects took no other objects with it."""
+    doubts: tuple[Text, ...] = ()
+    """See `FoundBackup.doubts`. Consent in advance does not cover them."""
 
     @property
     def changes(self) -> int:
         return self.counts[Action.CREATE] + self.counts[Action.OVERWRITE]
+
+    def check_consent(self) -> PermanentError | None:
+        """Return an error if consent in advance (`--yes`) does not cover this plan, else None."""
+        if not self.doubts:
+            return None
+        return PermanentError(
+            f"--yes covers only the state that was asked for, so nothing was changed: {self.doubts[0]}",
+            remedy="repeat the command without --yes, and confirm its plan",
+        )
 
     def check_sharing(self, *, allowed: bool) -> InvalidInput | None:
         """Return an error if two running clusters would compete for cloud resources, else None."""

@@ -20,7 +20,7 @@ from wdrip.process_exit import exit_process
 @click.option("--yes", is_flag=True, help="Do not ask for confirmation: naming the machines is the consent.")
 @context_option
 def command(name: str, machines: tuple[str, ...], yes: bool) -> int:
-    """Let wdrip delete machines with their local data.
+    """Allow the deletion of machines with their local data.
 
     MACHINE is an instance id or a Node's name. Names the data, and asks. A held machine is then deleted; any
     other stays until it is to be removed. This needs neither the Node nor the API server.
@@ -52,7 +52,7 @@ async def _release(name: str, machines: list[str], *, yes: bool) -> int:
     if yes:
         for loss in losses:
             log(f"warning: lost with {loss}")
-    elif not confirm_loss(f"Let wdrip delete {listed} of {name}, with any data written later?", losses):
+    elif not confirm_loss(f"Allow the deletion of {listed}, with any data written later?", losses):
         log("nothing was changed")
         return DONE
     request = ReleaseRequest(machines=machines, requested_by=getpass.getuser(), **dict(ref))

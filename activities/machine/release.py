@@ -15,12 +15,14 @@ from activities.support import clock
 from activities.support.clients import ActivityGroup, Clients
 from wdrip import names
 from wdrip.clients.kubernetes.objects.custom_resources import node_pool_state
-from wdrip.errors import WdripError
+from wdrip.errors import InvalidInput, WdripError
 from wdrip.models.api.node_pool import NodePoolSpec
 from wdrip.models.cluster.local_data import LocalData, MachinesTask
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import MachineState, NodeState
 from wdrip.planning.workloads.losses import list_losses, select_machines
+
+_MAX_TAGS = 20
 
 _TRUST_MEMORY_FOR = timedelta(hours=2)
 """The volumes of a cluster that wdrip can reach are read at least every hour."""
@@ -42,9 +44,15 @@ class LocalDataConsent(ActivityGroup):
         # This raises if another workflow has taken the cluster over.
         record = read_record(self._clients, task.record.key.any_copy)
         named = select_machines(record.name, self._list_machines(record), task.machines)
-        self._clients.ecs(record.provider).tag_instances(
-            [machine.instance_id for machine in named], {names.TAG_DELETE_LOCAL_VOLUMES: "true"}
-        )
+        ecs, ids = self._clients.ecs(record.provider), [machine.instance_id for machine in named]
+        tags = {names.TAG_DELETE_LOCAL_VOLUMES: "true"}
+        for instance in ecs.instances(ids=ids):
+            if len({**instance.tags, **tags}) > _MAX_TAGS:
+                annotation = names.ANNOTATION_DELETE_LOCAL_VOLUMES
+                problem = f"{instance.instance_id} has {_MAX_TAGS} tags, and ECS allows no more"
+                remedy = f"remove one of your own, or annotate its Node with {annotation}=true"
+                raise InvalidInput("MACHINE", problem, remedy)
+        ecs.tag_instances(ids, tags)
 
     def _list_machines(self, record: ClusterRecord) -> list[MachineState]:
         """List the machines that a delete would destroy, except those that have never run a user's pod."""

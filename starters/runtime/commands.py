@@ -31,7 +31,7 @@ COMMANDS = {
     "pause": "pause a cluster's healing and scaling for a limited time",
     "protect": "protect a cluster from deletion, or remove the protection",
     "recover": "recover a cluster from a backup",
-    "release": "let wdrip delete held machines with their local data",
+    "release": "allow the deletion of held machines with their local data",
     "restore": "restore objects from a backup into the running cluster",
     "resume": "end a cluster's pause",
     "rollout": "move clusters to another version of wdrip, or roll back",

@@ -145,6 +145,14 @@ def test_machine_of_another_cluster_of_the_same_name_is_rejected(cluster):
     assert cluster.released() == []
 
 
+def test_machine_without_room_for_the_tag_is_rejected_with_another_way_to_consent(cluster):
+    room = 20 - len(cluster.cloud.machines.machines["i-w1"].tags)
+    cluster.cloud.machines.tag_instances(["i-w1"], {f"own-{number}": "" for number in range(room)})
+    with pytest.raises(InvalidInput, match=r"i-w1 has 20 tags.*annotate its Node"):
+        cluster.release("i-w0", "i-w1")
+    assert cluster.released() == []
+
+
 def test_a_long_list_is_cut_and_still_needs_consent_for_every_machine(cluster, recovery):
     for number in range(MAX_NAMED_MACHINES):
         cluster.cloud.machines.add(f"i-x{number}", recovery.tags(), names.ROLE_WORKER, "p")

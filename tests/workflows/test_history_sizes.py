@@ -20,6 +20,8 @@ OF_A_CREATE_OR_DELETE = {
     *("probe_private_endpoint", "check_api_access", "set_allow_list"),
     *("collect_diagnostics", "save_record", "unschedule_backups", "remove_backups", "delete_machines"),
     *("delete_stack", "remove_secrets", "confirm_gone", "remove_record"),
+    # A delete reads the local data first. A release names its machines in the same way.
+    *("read_local_data", "release_machines"),
 }
 """During a create the workflow knows more than the index; a delete must work without the index."""
 

@@ -358,7 +358,8 @@ async def test_a_lost_reply_makes_no_second_machine(stage: Stage) -> None:
 @pytest.mark.parametrize("step", ["launch_master", "join_etcd", "take_backup"])
 async def test_a_delete_during_a_step_ends_it_and_leaves_nothing(stage: Stage, step: str) -> None:
     await stage.start_running()
-    stage.world.fail(step, Fault.HANGS)
+    # The delete's own last backup does not hang.
+    stage.world.fail(step, Fault.HANGS, when=lambda: stage.world.calls.count(step) == 1)
     stage.world.cluster.scale(3)
     await stage.until_called(step)
     await stage.delete()
@@ -367,7 +368,7 @@ async def test_a_delete_during_a_step_ends_it_and_leaves_nothing(stage: Stage, s
     assert progress.operation == "delete"
     assert progress.phase in (Phase.DELETING, Phase.DELETED)
     ended = [shown.name for shown in progress.steps if shown.finished]
-    assert ended[:1] in ([], ["mark-deleting"])
+    assert ended[:1] in ([], ["last-backup"])
 
     assert "deleted" in await stage.result()
     assert stage.world.billed() == []

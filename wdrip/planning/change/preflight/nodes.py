@@ -47,7 +47,6 @@ class NodeFacts:
     manual_labels: frozenset[str] = field(default_factory=frozenset)
     """The label keys that were set with kubectl. A controller sets its own labels on a new Node too."""
     paused: bool = False
-    has_consent: bool = False
     held: bool = False
     """True if its machine is broken, and stays because of its local volumes. No change replaces it."""
     mounted_claims: tuple[LocalVolume, ...] = ()

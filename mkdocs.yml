@@ -43,13 +43,6 @@ validation:
 # The Chinese navigation is derived from `nav`. The other pages point from paths that released versions print.
 not_in_nav: |
   /zh/
-  /configuration.md
-  /files.md
-  /install.md
-  /operations/credentials.md
-  /operations/node-pools.md
-  /operations/notifications.md
-  /operations/running.md
 
 # `FOLDER/*` stands for the folder's pages that are not listed by name.
 nav:

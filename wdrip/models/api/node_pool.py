@@ -1,6 +1,6 @@
 """The `spec` of a NodePool, which users write, and its `status`, which wdrip writes.
 
-The spec accepts exactly what the CRD's schema (`resources.py`) accepts. What a schema cannot express, such as
+The CRD's schema is made from the spec, with its descriptions. What a schema cannot express, such as
 min ≤ max, is checked by `wdrip/planning/pools/spec.py` and reported in a condition.
 """
 
@@ -69,17 +69,15 @@ SIZE_REMEDY = "set the number of machines, or add `autoscaling` with min and max
 PERCENTAGE = "(100|[1-9]?[0-9])%"
 
 Effect = Literal["NoSchedule", "PreferNoSchedule", "NoExecute"]
-EFFECTS: tuple[Effect, ...] = ("NoSchedule", "PreferNoSchedule", "NoExecute")
 
 OnTimeout = Literal["Stop", "Delete"]
-ON_TIMEOUT: tuple[OnTimeout, ...] = ("Stop", "Delete")
 
 _Count = Annotated[int, Strict(), Field(ge=0, le=MAX_MACHINES)]
 
 _CountOrPercentage = _Count | Annotated[str, StringConstraints(pattern=anchor(PERCENTAGE))]
 
 _NullIsEmpty = BeforeValidator(lambda value: "" if value is None else value)
-"""The CRD must accept null wherever it accepts an empty string (see `wdrip/models/api/resources.py`)."""
+"""The CRD must accept null wherever it accepts an empty string (see `structural_schema`)."""
 
 _LabelValue = Annotated[str, StringConstraints(pattern=anchor(patterns.LABEL_VALUE)), _NullIsEmpty]
 _TagValue = Annotated[str, StringConstraints(max_length=TAG_VALUE_LENGTH), _NullIsEmpty]
@@ -96,23 +94,32 @@ class SpotOptions(Document):
     """`spec.infra.spot`: buy the pool's machines as spot instances."""
 
     price_limit: Annotated[float, Strict(), Field(ge=MIN_PRICE, le=MAX_PRICE)] | None = Field(
-        default=None, alias="priceLimit", exclude_if=lambda limit: limit is None
+        default=None,
+        alias="priceLimit",
+        exclude_if=lambda limit: limit is None,
+        description="Highest hourly price of one instance, in the account's currency, with up to three "
+        "decimals. By default, any market price is paid.",
     )
-    """The highest hourly price of one instance, in the account's currency. None: any market price."""
-    fallback: Annotated[bool, Strict()] = False
-    """If True, pay-as-you-go instances are bought while no spot instance is available."""
+    fallback: Annotated[bool, Strict()] = Field(
+        default=False, description="If true, pay-as-you-go instances are bought while spot is sold out."
+    )
 
 
 class DataDisk(Disk):
     """An item of `spec.infra.dataDisks`. It has either `mountPath` or `containerStorage`."""
 
     mount_path: Annotated[str, StringConstraints(pattern=anchor(patterns.MOUNT_PATH))] | None = Field(
-        default=None, alias="mountPath", exclude_if=lambda path: path is None
+        default=None,
+        alias="mountPath",
+        exclude_if=lambda path: path is None,
+        description="Where to mount the disk, e.g. /mnt/data.",
     )
     container_storage: Annotated[bool, Strict()] = Field(
-        default=False, alias="containerStorage", exclude_if=lambda used: not used
+        default=False,
+        alias="containerStorage",
+        exclude_if=lambda used: not used,
+        description="Use the disk for containerd and the kubelet.",
     )
-    """If True, the disk holds the directories of containerd and the kubelet."""
 
     @field_validator("size")
     @classmethod
@@ -130,32 +137,48 @@ class PoolInfrastructure(Document):
     """`spec.infra`: the machines of the pool."""
 
     desired_capacity: _Count | None = Field(
-        default=None, alias="desiredCapacity", exclude_if=lambda number: number is None
+        default=None,
+        alias="desiredCapacity",
+        exclude_if=lambda number: number is None,
+        description="Number of machines. Required without autoscaling. With autoscaling, additional "
+        "machines are removed only when they are underused.",
     )
-    """Optional only if the pool has `autoscaling`."""
-    cpu: Annotated[int, Strict(), Field(ge=1, le=MAX_CPU)] | None = None
-    """vCPUs of each machine; with `memory` it selects the instance type."""
-    memory: Annotated[int, Strict(), Field(ge=1, le=MAX_MEMORY)] | None = None
-    """GiB of each machine."""
+    cpu: Annotated[int, Strict(), Field(ge=1, le=MAX_CPU)] | None = Field(
+        default=None, description="vCPUs of each machine. Together with memory, it selects the instance type."
+    )
+    memory: Annotated[int, Strict(), Field(ge=1, le=MAX_MEMORY)] | None = Field(
+        default=None, description="Memory of each machine, in GiB."
+    )
     instance_type: Annotated[str, StringConstraints(pattern=anchor(patterns.INSTANCE_TYPE))] | None = Field(
-        default=None, alias="instanceType"
+        default=None,
+        alias="instanceType",
+        description="The instance type by name, e.g. ecs.c6.xlarge, instead of cpu and memory.",
     )
-    """If cpu and memory are set too, they must match this type."""
     image_id: Annotated[str, StringConstraints(pattern=anchor(patterns.IMAGE_OR_NONE)), _NullIsEmpty] = Field(
-        default="", alias="imageId"
+        default="", alias="imageId", description="ECS image of the machines. Defaults to the cluster's image."
     )
-    """Empty: the cluster's image."""
-    zones: Annotated[list[_Zone], Field(max_length=MAX_ZONES)] = Field(default_factory=list)
-    """Empty: all zones of the cluster."""
-    disk: Disk | None = None
-    """The system disk. None: the cluster's disk settings."""
+    zones: Annotated[list[_Zone], Field(max_length=MAX_ZONES)] = Field(
+        default_factory=list,
+        description="Zones to spread the machines over. Defaults to all zones of the cluster.",
+    )
+    disk: Disk | None = Field(
+        default=None, description="System disk. Defaults to the cluster's disk settings."
+    )
     data_disks: Annotated[list[DataDisk], Field(max_length=MAX_DATA_DISKS)] = Field(
-        default_factory=list, alias="dataDisks", exclude_if=lambda disks: not disks
+        default_factory=list,
+        alias="dataDisks",
+        exclude_if=lambda disks: not disks,
+        description="Additional disks of each machine, each with either mountPath or containerStorage. "
+        "They are deleted with the machine.",
     )
-    tags: Annotated[dict[str, _TagValue], Field(max_length=MAX_TAGS)] = Field(default_factory=dict)
-    """ECS tags, in addition to wdrip's own."""
-    spot: SpotOptions | None = Field(default=None, exclude_if=lambda spot: spot is None)
-    """None: pay-as-you-go."""
+    tags: Annotated[dict[str, _TagValue], Field(max_length=MAX_TAGS)] = Field(
+        default_factory=dict, description="ECS tags of the machines, in addition to wdrip's own."
+    )
+    spot: SpotOptions | None = Field(
+        default=None,
+        exclude_if=lambda spot: spot is None,
+        description="If set, even to {}, new machines are spot instances, which ECS may reclaim.",
+    )
 
     @property
     def spot_strategy(self) -> str:
@@ -194,8 +217,18 @@ class NodeMarks(Document):
 class Strategy(Document):
     """`spec.strategy`: how outdated machines are replaced, as in a Deployment's rolling update."""
 
-    max_surge: _CountOrPercentage = Field(default=1, alias="maxSurge")
-    max_unavailable: _CountOrPercentage = Field(default=0, alias="maxUnavailable")
+    max_surge: _CountOrPercentage = Field(
+        default=1,
+        alias="maxSurge",
+        description="Machines above the pool's size. Defaults to 1. A number, or a percentage of the size "
+        "such as 25%.",
+    )
+    max_unavailable: _CountOrPercentage = Field(
+        default=0,
+        alias="maxUnavailable",
+        description="Machines below the pool's size. Defaults to 0. A number, or a percentage of the size "
+        "such as 25%.",
+    )
 
     def limits(self, size: int) -> tuple[int, int]:
         """Return `maxSurge` and `maxUnavailable` as numbers for a pool of this size; never both 0."""
@@ -211,59 +244,94 @@ class Strategy(Document):
 class AutoscalingBounds(Document):
     """`spec.autoscaling`: lets wdrip change `desiredCapacity` itself, within these bounds."""
 
-    min: _Count
-    max: _Count
+    min: _Count = Field(description="Minimum number of machines.")
+    max: _Count = Field(description="Maximum number of machines. Must be at least min.")
 
 
 class DrainPolicy(Document):
     """`spec.drain`: how a machine is drained before it is deleted."""
 
     timeout_seconds: Annotated[int, Strict(), Field(ge=1, le=MAX_DRAIN_SECONDS)] = Field(
-        default=DRAIN_SECONDS, alias="timeoutSeconds"
+        default=DRAIN_SECONDS,
+        alias="timeoutSeconds",
+        description=f"Seconds for which evictions are retried. Defaults to {DRAIN_SECONDS}.",
     )
-    on_timeout: OnTimeout = Field(default="Stop", alias="onTimeout")
-    """`Stop`: uncordon the Node and retry later. `Delete`: delete the machine, even with pods that a
-    PodDisruptionBudget protects."""
+    on_timeout: OnTimeout = Field(
+        default="Stop",
+        alias="onTimeout",
+        description="What happens after the timeout. Stop (the default): leave the machine and retry "
+        "later. Delete: delete it, even with pods that a PodDisruptionBudget protects.",
+    )
     delete_local_volumes: Annotated[bool, Strict()] = Field(
-        default=False, alias="deleteLocalVolumes", exclude_if=lambda consent: not consent
+        default=False,
+        alias="deleteLocalVolumes",
+        exclude_if=lambda consent: not consent,
+        description="If true, machines are removed and replaced even if that destroys their local data. "
+        "Set it only if the data is replicated.",
     )
-    """If True, wdrip removes and replaces machines even if that destroys their local volumes."""
     workload_timeout_seconds: Annotated[int, Strict(), Field(ge=0, le=MAX_DRAIN_SECONDS)] = Field(
         default=WORKLOAD_SECONDS,
         alias="workloadTimeoutSeconds",
         exclude_if=lambda seconds: seconds == WORKLOAD_SECONDS,
+        description="Seconds for which a rollout waits until evicted pods are Ready again. Defaults to "
+        f"{WORKLOAD_SECONDS}. With 0, a rollout does not watch the workloads.",
     )
-    """How long a rollout waits for evicted pods to be Ready again. With 0 it does not watch the workloads."""
     ignore_budgets: Annotated[list[_BudgetName], Field(max_length=MAX_IGNORED_BUDGETS)] = Field(
-        default_factory=list, alias="ignoreBudgets", exclude_if=lambda budgets: not budgets
+        default_factory=list,
+        alias="ignoreBudgets",
+        exclude_if=lambda budgets: not budgets,
+        description="PodDisruptionBudgets, as namespace/name, that block no drain. Their pods are deleted "
+        "after all other pods have left.",
     )
-    """`namespace/name` of the PodDisruptionBudgets that drains ignore."""
 
 
 class NodePoolSpec(Document):
-    """The desired state of a pool."""
+    """The desired pool."""
 
-    id: Annotated[str, StringConstraints(max_length=IDENTIFIER_LENGTH), _NullIsEmpty] = ""
-    """For the user's own purposes; wdrip ignores it."""
-    infra: PoolInfrastructure
-    labels: Annotated[dict[str, _LabelValue], Field(max_length=MAX_LABELS)] = Field(default_factory=dict)
-    taints: Annotated[list[Taint], Field(max_length=MAX_TAINTS)] = Field(default_factory=list)
+    id: Annotated[str, StringConstraints(max_length=IDENTIFIER_LENGTH), _NullIsEmpty] = Field(
+        default="", description="An identifier for your own use. wdrip ignores it."
+    )
+    infra: PoolInfrastructure = Field(description="The machines of the pool.")
+    labels: Annotated[dict[str, _LabelValue], Field(max_length=MAX_LABELS)] = Field(
+        default_factory=dict, description="Labels of the pool's Nodes."
+    )
+    taints: Annotated[list[Taint], Field(max_length=MAX_TAINTS)] = Field(
+        default_factory=list,
+        description="Taints of the pool's Nodes.",
+        json_schema_extra={"x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["key", "effect"]},
+    )
     kubelet_arguments: Annotated[dict[str, _ArgumentValue], Field(max_length=MAX_ARGUMENTS)] = Field(
-        default_factory=dict, alias="kubeletArguments"
+        default_factory=dict,
+        alias="kubeletArguments",
+        description='Kubelet flags without the leading dashes, e.g. max-pods: "64". Only the flags listed '
+        "in wdrip's documentation of node pools are accepted.",
     )
-    """Flags of the kubelet without the leading hyphens, e.g. `{"max-pods": "64"}`."""
     setup: Annotated[str, StringConstraints(pattern=anchor(patterns.DNS_LABEL))] | None = Field(
-        default=None, exclude_if=lambda name: name is None
+        default=None,
+        exclude_if=lambda name: name is None,
+        description="Files and commands for the machines: a name under nodeSetup.named in the cluster's "
+        "configuration.",
     )
-    """A name in the cluster's `nodeSetup.named`."""
-    autoscaling: AutoscalingBounds | None = None
-    drain: DrainPolicy = Field(default_factory=DrainPolicy)
+    autoscaling: AutoscalingBounds | None = Field(
+        default=None,
+        description="Enables the autoscaler, which adds machines for unschedulable pods and removes "
+        "underused machines.",
+    )
+    drain: DrainPolicy = Field(
+        default_factory=DrainPolicy, description="How a machine is drained before it is deleted."
+    )
     deletion_protection: Annotated[bool, Strict()] = Field(
-        default=False, alias="deletionProtection", exclude_if=lambda protected: not protected
+        default=False,
+        alias="deletionProtection",
+        exclude_if=lambda protected: not protected,
+        description="If true, deleting the pool deletes no machine until this field is set to false.",
     )
-    """While it is set, deleting the pool deletes no machine."""
-    strategy: Strategy | None = Field(default=None, exclude_if=lambda strategy: strategy is None)
-    """None: only an upgrade replaces machines, with the default limits."""
+    strategy: Strategy | None = Field(
+        default=None,
+        exclude_if=lambda strategy: strategy is None,
+        description="If set, even to {}, outdated machines are replaced. Otherwise a changed spec reaches "
+        "only new machines, and only an upgrade replaces machines.",
+    )
 
     @model_validator(mode="after")
     def _require_size(self) -> Self:

@@ -5,15 +5,14 @@ accepts them with and without `-n kube-system`.
 """
 
 import copy
-import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from wdrip.models.api import node_pool
 from wdrip.models.api.stored_objects import StoredObject
+from wdrip.models.api.structural_schema import structural_schema
 from wdrip.models.base import patterns
 from wdrip.models.base.patterns import anchor
-from wdrip.models.config.disk import DISK_TYPES, PERFORMANCE_LEVELS
 
 GROUP = "alibabacloud.com"
 VERSION = "v1"
@@ -40,9 +39,7 @@ _CEL_FIELD_PATH_SINCE = 28
 
 _Schema = dict[str, Any]
 _NULLABLE_STRING: _Schema = {"type": "string", "nullable": True}
-"""A string that may be empty. The API server of the software package (1.20.2, built with a newer Go than its
-release) validates an empty string as null, and rejects it unless the field is nullable. Its OpenAPI v2 has no
-null, so there `kubectl explain` shows `<>` as the type."""
+"""A string that may be empty: see `structural_schema`."""
 
 _Column = tuple[str, str, str]
 """Title, type and path of a column of `kubectl get`."""
@@ -76,111 +73,15 @@ def master_set_crd() -> dict[str, Any]:
 
 
 def node_pool_crd() -> dict[str, Any]:
-    spec: _Schema = {
-        "type": "object",
-        "description": "The desired pool.",
-        "required": ["infra"],
-        # Every API server enforces this; see `adapt_to_server`.
-        "anyOf": [
-            {"properties": {"infra": {"required": ["desiredCapacity"]}}},
-            {"required": ["autoscaling"]},
-        ],
-        "properties": {
-            "id": _string(
-                "An identifier for your own use. wdrip ignores it.", max_length=node_pool.IDENTIFIER_LENGTH
-            ),
-            "infra": _infrastructure(),
-            "labels": {
-                "type": "object",
-                "description": "Labels of the pool's Nodes.",
-                "maxProperties": node_pool.MAX_LABELS,
-                "additionalProperties": {**_NULLABLE_STRING, "pattern": anchor(patterns.LABEL_VALUE)},
-            },
-            "taints": _taints(),
-            "kubeletArguments": {
-                "type": "object",
-                "description": 'Kubelet flags without the leading dashes, e.g. max-pods: "64". Only the '
-                "flags listed in wdrip's documentation of node pools are accepted.",
-                "maxProperties": node_pool.MAX_ARGUMENTS,
-                "additionalProperties": {
-                    **_NULLABLE_STRING,
-                    "pattern": anchor(patterns.ARGUMENT_VALUE),
-                    "maxLength": node_pool.ARGUMENT_VALUE_LENGTH,
-                },
-            },
-            "setup": {
-                "type": "string",
-                "description": "Files and commands for the machines: a name under nodeSetup.named in the "
-                "cluster's configuration.",
-                "pattern": anchor(patterns.DNS_LABEL),
-            },
-            "autoscaling": {
-                "type": "object",
-                "description": (
-                    "Enables the autoscaler, which adds machines for unschedulable pods and "
-                    "removes underused machines."
-                ),
-                "required": ["min", "max"],
-                "properties": {
-                    "min": _count("Minimum number of machines."),
-                    "max": _count("Maximum number of machines. Must be at least min."),
-                },
-            },
-            "deletionProtection": {
-                "type": "boolean",
-                "description": (
-                    "If true, deleting the pool deletes no machine until this field is set to false."
-                ),
-            },
-            "strategy": {
-                "type": "object",
-                "description": "If set, even to {}, outdated machines are replaced. Otherwise a changed spec "
-                "reaches only new machines, and only an upgrade replaces machines.",
-                "properties": {
-                    "maxSurge": _count_or_percentage("Machines above the pool's size. Defaults to 1."),
-                    "maxUnavailable": _count_or_percentage("Machines below the pool's size. Defaults to 0."),
-                },
-            },
-            "drain": {
-                "type": "object",
-                "description": "How a machine is drained before it is deleted.",
-                "properties": {
-                    "timeoutSeconds": _integer(
-                        f"Seconds for which evictions are retried. Defaults to {node_pool.DRAIN_SECONDS}.",
-                        1,
-                        node_pool.MAX_DRAIN_SECONDS,
-                    ),
-                    "onTimeout": {
-                        "type": "string",
-                        "enum": list(node_pool.ON_TIMEOUT),
-                        "description": (
-                            "What happens after the timeout. Stop (the default): leave the machine "
-                            "and retry later. Delete: delete it, even with pods that a "
-                            "PodDisruptionBudget protects."
-                        ),
-                    },
-                    "deleteLocalVolumes": {
-                        "type": "boolean",
-                        "description": "If true, machines are replaced even if that destroys their local "
-                        "PersistentVolumes. Set it only if the data is replicated.",
-                    },
-                    "workloadTimeoutSeconds": _integer(
-                        "Seconds for which a rollout waits until evicted pods are Ready again. Defaults to "
-                        f"{node_pool.WORKLOAD_SECONDS}. With 0, a rollout does not watch the workloads.",
-                        0,
-                        node_pool.MAX_DRAIN_SECONDS,
-                    ),
-                    "ignoreBudgets": {
-                        "type": "array",
-                        "maxItems": node_pool.MAX_IGNORED_BUDGETS,
-                        "items": {"type": "string", "pattern": anchor(node_pool.BUDGET_NAME)},
-                        "description": "PodDisruptionBudgets, as namespace/name, that block no drain. Their "
-                        "pods are deleted after all other pods have left.",
-                    },
-                },
-            },
-        },
-    }
+    spec = structural_schema(node_pool.NodePoolSpec)
+    # Every API server enforces this; see `adapt_to_server`.
+    spec["anyOf"] = [
+        {"properties": {"infra": {"required": ["desiredCapacity"]}}},
+        {"required": ["autoscaling"]},
+    ]
+    infra = spec["properties"]["infra"]["properties"]
+    _limit_disk(infra["disk"], patterns.DISK_SIZE, patterns.DISK_GIGABYTES)
+    _limit_disk(infra["dataDisks"]["items"], patterns.DATA_DISK_SIZE, patterns.DATA_DISK_GIGABYTES)
     return _crd(
         kind="NodePool",
         plural="nodepools",
@@ -225,176 +126,22 @@ def adapt_to_server(crd: dict[str, Any], minor: Callable[[], int]) -> dict[str, 
     return adapted
 
 
-def _infrastructure() -> _Schema:
-    return {
-        "type": "object",
-        "description": "The machines of the pool.",
-        "properties": {
-            "desiredCapacity": _count(
-                "Number of machines. Required without autoscaling. With autoscaling, additional machines "
-                "are removed only when they are underused."
-            ),
-            "cpu": _integer(
-                "vCPUs of each machine. Together with memory, it selects the instance type.",
-                1,
-                node_pool.MAX_CPU,
-            ),
-            "memory": _integer("Memory of each machine, in GiB.", 1, node_pool.MAX_MEMORY),
-            "instanceType": _string(
-                "The instance type by name, e.g. ecs.c6.xlarge, instead of cpu and memory.",
-                anchor(patterns.INSTANCE_TYPE),
-            ),
-            "imageId": _string(
-                "ECS image of the machines. Defaults to the cluster's image.", anchor(patterns.IMAGE_OR_NONE)
-            ),
-            "zones": {
-                "type": "array",
-                "description": "Zones to spread the machines over. Defaults to all zones of the cluster.",
-                "maxItems": node_pool.MAX_ZONES,
-                "items": {"type": "string", "pattern": anchor(patterns.REGION_OR_ZONE)},
-            },
-            "disk": _disk(
-                "System disk. Defaults to the cluster's disk settings.",
-                size=_size("Size, from 20G to 2048G.", patterns.DISK_SIZE, patterns.DISK_GIGABYTES),
-            ),
-            "dataDisks": {
-                "type": "array",
-                "description": "Additional disks of each machine. They are deleted with the machine.",
-                "maxItems": node_pool.MAX_DATA_DISKS,
-                "items": _disk(
-                    "A data disk. Set either mountPath or containerStorage.",
-                    size=_size(
-                        "Size, e.g. 200G or 1Ti.", patterns.DATA_DISK_SIZE, patterns.DATA_DISK_GIGABYTES
-                    ),
-                    mountPath=_string(
-                        "Where to mount the disk, e.g. /mnt/data.", anchor(patterns.MOUNT_PATH)
-                    ),
-                    containerStorage={
-                        "type": "boolean",
-                        "description": "Use the disk for containerd and the kubelet.",
-                    },
-                ),
-            },
-            "spot": _spot(),
-            "tags": {
-                "type": "object",
-                "description": "ECS tags of the machines, in addition to wdrip's own.",
-                "maxProperties": node_pool.MAX_TAGS,
-                "additionalProperties": {**_NULLABLE_STRING, "maxLength": node_pool.TAG_VALUE_LENGTH},
-            },
-        },
-    }
-
-
-def _spot() -> _Schema:
-    return {
-        "type": "object",
-        "description": "If set, even to {}, new machines are spot instances, which ECS may reclaim.",
-        "properties": {
-            "priceLimit": {
-                "type": "number",
-                "minimum": node_pool.MIN_PRICE,
-                "maximum": node_pool.MAX_PRICE,
-                "description": "Highest hourly price of one instance, in the account's currency, with up to "
-                "three decimals. By default, any market price is paid.",
-            },
-            "fallback": {
-                "type": "boolean",
-                "description": "If true, pay-as-you-go instances are bought while spot is sold out.",
-            },
-        },
-    }
-
-
-def _size(description: str, pattern: str, gigabytes: range) -> _Schema:
-    """Return the schema of a disk's size. The pattern applies to text, and the bounds to a number."""
-    return {
+def _limit_disk(disk: _Schema, size_pattern: str, gigabytes: range) -> None:
+    """Add what the model checks in code. The size's pattern applies to text, and its bounds to a number."""
+    disk["properties"]["size"] = {
         "x-kubernetes-int-or-string": True,
-        "description": f"{description} A number is in GiB, and G and T mean Gi and Ti.",
+        "description": f"Size in GiB, from {gigabytes[0]} to {gigabytes[-1]}. G and T mean Gi and Ti.",
         "minimum": gigabytes[0],
         "maximum": gigabytes[-1],
-        "pattern": anchor(pattern),
+        "pattern": anchor(size_pattern),
     }
+    key = disk["properties"]["kmsKeyId"]
+    del key["nullable"]
+    key["pattern"] = anchor(patterns.KMS_KEY)
 
 
-def _disk(description: str, **properties: _Schema) -> _Schema:
-    return {
-        "type": "object",
-        "description": description,
-        "required": ["size", "type"],
-        "properties": {
-            **properties,
-            "type": {
-                "type": "string",
-                "enum": list(DISK_TYPES),
-                "description": "Disk category, e.g. cloud_essd.",
-            },
-            "performanceLevel": {
-                "type": "string",
-                "enum": list(PERFORMANCE_LEVELS),
-                "description": "Performance level of a cloud_essd disk. ECS defaults to PL1.",
-            },
-            "encrypted": {"type": "boolean", "description": "Encrypt the disk."},
-            "kmsKeyId": _string(
-                "KMS key of an encrypted disk. ECS defaults to the account's service key.",
-                anchor(patterns.KMS_KEY),
-            ),
-        },
-    }
-
-
-def _taints() -> _Schema:
-    return {
-        "type": "array",
-        "description": "Taints of the pool's Nodes.",
-        "maxItems": node_pool.MAX_TAINTS,
-        "x-kubernetes-list-type": "map",
-        "x-kubernetes-list-map-keys": ["key", "effect"],
-        "items": {
-            "type": "object",
-            "required": ["key", "effect"],
-            "properties": {
-                "key": {"type": "string", "pattern": anchor(patterns.LABEL_KEY)},
-                "value": {**_NULLABLE_STRING, "pattern": anchor(patterns.LABEL_VALUE)},
-                "effect": {"type": "string", "enum": list(node_pool.EFFECTS)},
-            },
-        },
-    }
-
-
-def _string(description: str, pattern: str | None = None, max_length: int | None = None) -> _Schema:
-    """Return a string's schema. It is nullable if it may be empty: the 1.20 package reads '' as null."""
-    limits = {"pattern": pattern, "maxLength": max_length}
-    may_be_empty = pattern is None or re.fullmatch(pattern, "") is not None
-    return {
-        **(_NULLABLE_STRING if may_be_empty else {"type": "string"}),
-        "description": description,
-        **{name: limit for name, limit in limits.items() if limit is not None},
-    }
-
-
-def _integer(description: str, minimum: int, maximum: int) -> _Schema:
-    return {
-        "type": "integer",
-        "format": "int32",
-        "minimum": minimum,
-        "maximum": maximum,
-        "description": description,
-    }
-
-
-def _count(description: str) -> _Schema:
-    return _integer(description, 0, node_pool.MAX_MACHINES)
-
-
-def _count_or_percentage(description: str) -> _Schema:
-    return {
-        "x-kubernetes-int-or-string": True,
-        "description": f"{description} A number, or a percentage of the size such as 25%.",
-        "minimum": 0,
-        "maximum": node_pool.MAX_MACHINES,
-        "pattern": anchor(node_pool.PERCENTAGE),
-    }
+def _string(description: str) -> _Schema:
+    return {**_NULLABLE_STRING, "description": description}
 
 
 def master_set() -> dict[str, Any]:

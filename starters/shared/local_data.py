@@ -6,7 +6,6 @@ import click
 
 from starters.runtime.terminal import confirm
 from wdrip.errors import InvalidInput
-from wdrip.models.base.text import abbreviate_list
 
 _MAX_IN_ERROR = 5
 
@@ -32,5 +31,8 @@ def confirm_loss(question: str, losses: Sequence[str]) -> bool:
 def require_consent(losses: Sequence[str], *, yes: bool, delete_local_volumes: bool) -> None:
     """Raise InvalidInput if local data would be lost, no question is asked, and the option is missing."""
     if losses and yes and not delete_local_volumes:
+        # Imported here, because it loads pydantic, which `wdrip --help` does not need.
+        from wdrip.models.base.text import abbreviate_list
+
         problem = f"does not cover the loss of local data: {abbreviate_list(losses, _MAX_IN_ERROR)}"
         raise InvalidInput("--yes", problem, "copy the data that you need, and add --delete-local-volumes")

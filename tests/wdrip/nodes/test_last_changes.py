@@ -15,7 +15,16 @@ import pytest
 from tests.wdrip.nodes.etcd_machine import EtcdMachine
 from tests.wdrip.nodes.put_server import put_server
 from tests.wdrip.nodes.snapshot_claims import DATE
-from tests.wdrip.nodes.test_replay import read_pods, succeed, take_snapshot, write_randomly
+from tests.wdrip.nodes.test_replay import (
+    PODS,
+    connect,
+    encode,
+    post,
+    read_pods,
+    succeed,
+    take_snapshot,
+    write_randomly,
+)
 from wdrip.errors import PermanentError
 from wdrip.nodes import backup_operations as backups
 from wdrip.nodes import last_changes as operations
@@ -80,6 +89,12 @@ def move(old, tmp_path_factory, programs, bundle):
     with closing(EtcdMachine(tmp_path_factory.mktemp("new"), programs, bundle)) as new:
         succeed(new, backups.restore_etcd(*base, new.name, new.ip, "token"))
         write_randomly(old, rng, 40)
+        with connect(old) as connection:
+            for batch in range(3):
+                keys = (encode(f"{PODS}new {batch} {number}".encode()) for number in range(100))
+                post(
+                    connection, "kv/txn", {"success": [{"request_put": {"key": key}} for key in keys]}
+                ).read()
         for key in ("/registry/pods/p1", "/registry/pods/p2"):
             old.etcdctl("del", key)
         assert read_pods(new) != read_pods(old)

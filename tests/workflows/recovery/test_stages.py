@@ -22,6 +22,8 @@ BEFORE_THE_SWITCH = (
     "build_recovery_master",
     "prove_backup",
     "restore_backup",
+    "catch_up",
+    "take_last_changes",
     "set_old_aside",
     "start_restored_control_plane",
     "clean_stale",

@@ -28,7 +28,7 @@ from tests.wdrip.nodes.test_replay import (
 from wdrip.errors import PermanentError
 from wdrip.nodes import backup_operations as backups
 from wdrip.nodes import last_changes as operations
-from wdrip.nodes.replay import replay_changes
+from wdrip.nodes.replay import NO_CHANGES, replay_changes
 from wdrip.store.last_changes import read_exported_changes
 from wdrip.store.replay import write_replay_file
 
@@ -193,3 +193,10 @@ def test_the_fence_stops_the_api_server_unless_it_arrives_after_the_rollback(old
 def test_a_master_whose_etcd_is_down_reports_no_member(old):
     old.run("systemctl stop etcd")
     assert inspect(old) is None
+
+
+def test_the_revision_is_raised_above_a_seen_one_that_the_restore_has_not_skipped(old):
+    seen, expected = read_revision(old) + 500, read_pods(old)
+    succeed(old, replay_changes(NO_CHANGES, old.ip, seen))
+    assert read_revision(old) > seen
+    assert read_pods(old) == expected

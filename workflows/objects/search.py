@@ -16,6 +16,7 @@ with workflow.unsafe.imports_passed_through():
     from wdrip import names
     from wdrip.errors import InvalidInput
     from wdrip.failures import INVALID_INPUT
+    from wdrip.models.backup.index import Quality
     from wdrip.models.cluster.reference import find_missing_field
     from wdrip.models.objects.reports import UNKNOWN_CASCADE, FoundBackup, ObjectsState, describe_origin
     from wdrip.models.objects.requests import DiffRequest, FindRequest, RestoreRequest
@@ -32,6 +33,10 @@ READ_DEADLINE = timedelta(minutes=30)
 """The timeout for reading all objects of a backup and of the cluster."""
 _MAX_SEPARATE_NOTES = 3
 """More consecutive backups that are skipped for the same reason share one note."""
+
+_BAD_SNAPSHOT = "the snapshot is bad"
+_UNREADABLE = (_BAD_SNAPSHOT, f"it is {Quality.BAD}", f"it is {Quality.UNVERIFIED}")
+"""The reasons for skipping a backup that do not tell whether it has the selected objects."""
 
 _CLOSE_DEADLINE = timedelta(minutes=15)
 
@@ -96,10 +101,11 @@ class ObjectsRun:
                 if len(search.dates) <= 1 or not await _is_backup_bad(candidate, error):
                     await close_sandbox(request.cluster)
                     raise
-                why_unusable = "the snapshot is bad"
+                why_unusable = _BAD_SNAPSHOT
             if not why_unusable:
                 notes = _explain_choice(search, candidate, problems)
-                found = FoundBackup(dump=dump, notes=(*notes, *inspection.notes))
+                doubts = _list_doubts(search, candidate, problems)
+                found = FoundBackup(dump=dump, notes=(*notes, *inspection.notes), doubts=doubts)
                 if not inspection.after_deletion:
                     return await _add_whole_dump(found, candidate, restore, inspection)
                 fallback = fallback or found
@@ -171,6 +177,17 @@ def _explain_choice(search: BackupSearch, chosen: DumpRequest, problems: dict[st
     return (*unused, *notes)
 
 
+def _list_doubts(search: BackupSearch, chosen: DumpRequest, problems: dict[str, str]) -> tuple[str, ...]:
+    """Return why the chosen state may be wrong, or older than the last one that has the selected objects."""
+    if chosen.point:
+        return (chosen.point.warning,) if chosen.point.warning else ()
+    # Once a readable backup lacks the objects, those after it do not matter.
+    newer = (item for item in (search.passed_over | problems).items() if item[0] > chosen.date)
+    date, why = min(newer, default=("", ""))
+    unreadable = f"backup {date} is not used: {why}" if why in _UNREADABLE else ""
+    return tuple(filter(None, (search.doubt, unreadable)))
+
+
 def _finds_restored(restore: RestoreRequest | None) -> bool:
     """True if the search is for the state before a deletion even if the objects exist again."""
     return restore is not None and restore.cascade and restore.identifies_deletion
@@ -188,7 +205,7 @@ async def _add_whole_dump(
         if restore.cascade or is_cancelled_exception(error):
             raise
         note = f"{UNKNOWN_CASCADE} outside of {restore.namespace}: {describe_failure(error)}"
-        return FoundBackup(dump=found.dump, notes=(*found.notes, note))
+        return FoundBackup(dump=found.dump, notes=(*found.notes, note), doubts=found.doubts)
     return found.model_copy(update={"whole_dump": whole})
 
 

@@ -39,6 +39,8 @@ class BackupSearch(_Model):
     """How many of `dates` are opened before `point`."""
     notes: tuple[Text, ...] = Field((), exclude_if=lambda notes: not notes)
     """What the user should know if `point` is used; without a point, why there is none."""
+    doubt: Text = ""
+    """Why the deltas could not be searched, although they may have a newer state than the snapshots."""
     is_partial: bool = Field(default=False, exclude_if=lambda is_partial: not is_partial)
     """True if `point` precedes a deletion that was found without reading the older deltas."""
 
@@ -54,6 +56,10 @@ class BackupSearch(_Model):
     def with_notes(self, *notes: str) -> "BackupSearch":
         """Return a copy with these notes. Unlike `model_copy`, validation truncates them."""
         return BackupSearch.model_validate(dict(self) | {"notes": tuple(filter(None, notes))})
+
+    def with_doubt(self, doubt: str) -> "BackupSearch":
+        """Return a copy with this doubt, which is also its only note."""
+        return BackupSearch.model_validate(dict(self) | {"doubt": doubt, "notes": (doubt,)})
 
     def list_dumps(self) -> list[DumpRequest]:
         """Return the requests for the snapshots and the points in time, in the order of the search."""

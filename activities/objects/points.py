@@ -89,7 +89,7 @@ class ObjectPoints(ActivityGroup):
             return self._add_undo(task)
         except PermanentError as error:
             # The snapshots do not depend on the deltas, and may have the objects too.
-            return task.search.with_notes(f"only snapshots are searched: {error.problem}")
+            return task.search.with_doubt(f"only snapshots are searched: {error.problem}")
 
     def _add_time(self, task: PointTask, at: datetime) -> BackupSearch:
         """Add the state at time `at` to the search. If `at` is recent, first wait for its delta."""
@@ -100,12 +100,12 @@ class ObjectPoints(ActivityGroup):
         store = TimelineStore(bucket, source, uid)
         if at <= clock.now() + UPLOAD_WAIT:
             _await_deltas(store, at, _IDLE_WAIT)
-        points = list[PointInTime]()
+        points, note = list[PointInTime](), ""
         # The time may be valid even if the deltas after it cannot be read.
         with suppress(PermanentError):
-            points = _find_undo_points(store, at, task.request)
+            points, note = _find_undo_points(store, at, task.request)
         points = points or [store.resolve_time(at, clock.now())]
-        return task.search.with_points(points).with_notes(points[0].warning)
+        return task.search.with_points(points).with_notes(note, points[0].warning)
 
     def _add_undo(self, task: PointTask) -> BackupSearch:
         """Add the revision just before the objects' deletion to the search, if a delta records it."""
@@ -134,8 +134,10 @@ class ObjectPoints(ActivityGroup):
         return add_undo_point(search, found.chain, found.deletion, points, before_related)
 
 
-def _find_undo_points(store: TimelineStore, at: datetime, request: FindRequest) -> list[PointInTime]:
-    """Return the states just before a deletion if an undo prints the time `at` for it; else none.
+def _find_undo_points(
+    store: TimelineStore, at: datetime, request: FindRequest
+) -> tuple[list[PointInTime], str]:
+    """Return the states just before a deletion if an undo prints the time `at` for it, and a note on them.
 
     The time alone may select another state or none: the deletion may have been received together with other
     changes, late, or by a master whose clock was wrong.
@@ -145,12 +147,15 @@ def _find_undo_points(store: TimelineStore, at: datetime, request: FindRequest) 
             continue
         changes = list_changes(_read_events_after(store, chain, at))
         if beginnings := find_deletion_after(at, changes, request):
-            states = (store.resolve_revision(chain.history, revision - 1) for revision in beginnings)
-            return [_label(state, chain, at) for state in states]
+            states = [store.resolve_revision(chain.history, revision - 1) for revision in beginnings]
+            first = beginnings[0]
+            is_timed = all(span.timed for span in chain.spans if span.overlaps(first, first))
+            note = "" if is_timed else _CLOCK_WAS_WRONG
+            return [state.model_copy(update={"time": at}) for state in states], note
         if any(period.start <= at <= period.end for period in chain.ranges):
             # As for any other time, the newer history counts.
             break
-    return []
+    return [], ""
 
 
 def _read_events_after(store: TimelineStore, chain: Chain, at: datetime) -> Iterator[DeltaEvent]:
@@ -169,14 +174,6 @@ def _read_events_after(store: TimelineStore, chain: Chain, at: datetime) -> Iter
                 return
         elif (time := delta.end + BEFORE_DELETION) <= limit:
             yield from (replace(event, received_at=time) for event in store.read_events([delta]))
-
-
-def _label(state: PointInTime, chain: Chain, at: datetime) -> PointInTime:
-    """Return the state under the requested time, with a warning if etcd may have had it at another."""
-    following = state.revision + 1
-    is_timed = all(span.timed for span in chain.spans if span.overlaps(following, following))
-    warnings = "" if is_timed else _CLOCK_WAS_WRONG, state.warning
-    return state.model_copy(update={"time": at, "warning": "; ".join(filter(None, warnings))})
 
 
 def _choose_deleted_cluster(index: BackupIndex, at: datetime) -> str:

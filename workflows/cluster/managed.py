@@ -203,8 +203,9 @@ class ManagedCluster:
 
 def _is_same(earlier: ClusterRecord | None, record: ClusterRecord) -> bool:
     """True if the records differ at most in their timestamps and revisions."""
-    stamps = {"updated": record.updated, "revision": record.revision}
-    return earlier is not None and earlier.model_copy(update=stamps) == record
+    if earlier is None:
+        return False
+    return earlier.model_copy(update={"updated": record.updated, "revision": record.revision}) == record
 
 
 def _read_search_attributes() -> dict[str, str]:

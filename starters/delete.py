@@ -10,8 +10,9 @@ import click
 from starters.runtime.logging import log
 from starters.runtime.run import DONE, make_main
 from starters.runtime.terminal import require_terminal, wrap_for_terminal
-from starters.shared.local_data import describe_loss, local_volumes_option, require_consent
+from starters.shared.local_data import local_volumes_option, require_consent
 from starters.shared.options import context_option, name_argument, wait_option
+from starters.view.local_data import describe_loss
 from wdrip.errors import InvalidInput
 from wdrip.process_exit import exit_process
 

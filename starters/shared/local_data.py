@@ -5,6 +5,7 @@ from collections.abc import Sequence
 import click
 
 from starters.runtime.terminal import confirm
+from starters.view.local_data import describe_loss
 from wdrip.errors import InvalidInput
 
 _MAX_IN_ERROR = 5
@@ -14,13 +15,6 @@ local_volumes_option = click.option(
     is_flag=True,
     help="Consent to the loss of the local data that the command names; --yes does not.",
 )
-
-
-def describe_loss(losses: Sequence[str]) -> str:
-    """Return a paragraph that names the local data. losses: one line for each machine."""
-    return "\n".join(
-        ["This local data is lost for good, because no backup has it:", *map("- {}".format, losses)]
-    )
 
 
 def confirm_loss(question: str, losses: Sequence[str]) -> bool:

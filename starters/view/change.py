@@ -5,8 +5,8 @@ from collections.abc import Iterator
 from dataclasses import asdict
 
 from starters.runtime.terminal import wrap_for_terminal
-from starters.shared.local_data import describe_loss
 from starters.view.documents import TABLES, format_document
+from starters.view.local_data import describe_loss
 from starters.view.rotation import describe_dependents
 from starters.view.tables import table
 from wdrip.models.apply.plan import ChangePlan, Effect

@@ -234,7 +234,8 @@ def test_an_unverified_backup_is_restored_without_a_running_master(user, stage, 
 
 def test_a_backup_of_an_earlier_cluster_replaces_the_current_one(user, cluster, capsys):
     earlier = entry(OLDER, Quality.SOUND, name=cluster, cluster_uid="former")
-    user.world.store = [entry(NEWEST, Quality.SOUND, name=cluster), earlier]
+    own = entry(NEWEST, Quality.SOUND, name=cluster, cluster_uid=user.world.index[cluster].uid)
+    user.world.store = [own, earlier]
     store_backups(user, cluster, earlier)
     assert main(["get", "backups", cluster]) == 0
 

@@ -32,19 +32,19 @@ def with_prices(clients: Clients, record: ClusterRecord, memory: Memory, observe
     """Return the observation with the price of each machine that is held, or would be. Never raises."""
     observation = observed.observation
     plane = ControlPlane(observation, memory, record.config, record)
-    held = [machine for machine in observation.retired if machine.hold]
-    ids = [one.instance_id for one in (*held, *filter(plane.why_data_held, observation.machines))]
+    ids = [machine.instance_id for machine in observation.retired if machine.hold]
+    ids += [machine.instance_id for machine in observation.machines if plane.why_data_held(machine)]
     if not ids:
         return observed
     prices = _recall_or_quote(clients, record, sorted(ids), observation.at)
-    update = {
-        field: tuple(
-            one.model_copy(update={"price": prices[one.instance_id]}) if one.instance_id in prices else one
-            for one in machines
-        )
-        for field, machines in (("machines", observation.machines), ("retired", observation.retired))
-    }
-    return observed.model_copy(update={"observation": observation.model_copy(update=update)})
+    machines = (
+        one.model_copy(update={"price": prices.get(one.instance_id, "")}) for one in observation.machines
+    )
+    retired = (
+        one.model_copy(update={"price": prices.get(one.instance_id, "")}) for one in observation.retired
+    )
+    observation = observation.model_copy(update={"machines": tuple(machines), "retired": tuple(retired)})
+    return observed.model_copy(update={"observation": observation})
 
 
 def read_billed_disks(ecs: EcsClient, instance_id: str) -> tuple[BilledDisk, ...]:

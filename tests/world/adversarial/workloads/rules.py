@@ -141,7 +141,8 @@ class WorkloadJudge(SharedJudge):
         if host is None:
             return
         self._keep_replicas(host, [pod])
-        allowed = host.id in self._consented or not self.must_stay(host)
+        # ECS destroys a reclaimed machine's data anyway.
+        allowed = host.has_notice or host.id in self._consented or not self.must_stay(host)
         has_data = any(volume.pod == pod.name for volume in self.cluster.data_on(pod.node))
         if pod.owner.storage is Storage.HOST_PATH and has_data and not allowed:
             self._fail(f"data is lost: wdrip evicts {pod.name}, which then starts with an empty directory")

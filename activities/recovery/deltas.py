@@ -68,7 +68,7 @@ def find_newest_point(
     if until and (until.history != base.history or until.revision <= base.revision):
         return None
     if not base.history:
-        return until and _falling_short(_without_deltas(base, ""), until)
+        return _falling_short(_without_deltas(base, ""), until) if until else None
     doubted = find_doubt(index.of_cluster(base.cluster_uid).entries, base.history)
     if (doubted or split) and until is None:
         doubt = doubted.delta_doubt if doubted else "etcd is split, so the deltas of both sides may be mixed"

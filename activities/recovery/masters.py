@@ -230,7 +230,8 @@ class RecoveryMasters(ActivityGroup):
         nodes = operations.parse_node_names(self._run(task, operations.list_nodes()))
         ids = [instance for node in nodes if (instance := instance_of(node))]
         result = look_up(self._ecs(task), task.record, ids)
-        addresses = {machine.instance_id: machine.private_ip for machine in (new_master, *result.found)}
+        addresses = {new_master.instance_id: new_master.private_ip}
+        addresses |= {machine.instance_id: machine.private_ip for machine in result.found}
         # An empty address keeps the Node: its machine is retired, or ECS did not say whether it exists.
         addresses |= dict.fromkeys((*result.failed, *(one.instance_id for one in result.retired)), "")
         stopped = {machine.instance_id for machine in result.retired if not machine.hold}

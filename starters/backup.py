@@ -54,7 +54,7 @@ class _BackupGroup(click.Group):
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Remove a cluster name from the arguments before click looks for a subcommand."""
         _, rest, _ = self.make_parser(ctx).parse_args(list(args))
-        if rest and (rest[0] not in self.commands or self._is_log_a_cluster_name(ctx, rest)):
+        if rest and rest[0] not in self.commands:
             name_follows = len(rest) > 1 and rest[1] not in self.commands and not rest[1].startswith("-")
             # In `backup verfy prod`, the first word is a misspelled subcommand.
             if name_follows:
@@ -64,17 +64,6 @@ class _BackupGroup(click.Group):
             leading_options = args[: -len(rest)]
             args = [*leading_options, *rest[1:]]
         return super().parse_args(ctx, args)
-
-    def _is_log_a_cluster_name(self, ctx: click.Context, words: list[str]) -> bool:
-        """True for `backup log` without a name, which backs up a cluster named `log`, as in 0.4.0."""
-        if words[0] != "log" or ctx.resilient_parsing:
-            return False
-        try:
-            options, rest, _ = self.make_parser(ctx).parse_args(words[1:])
-        except click.UsageError:
-            return False
-        asks_for_help = any(word in ctx.help_option_names for word in words)
-        return not rest and "name" not in options and not asks_for_help
 
 
 @click.group(

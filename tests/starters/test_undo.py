@@ -3,7 +3,6 @@
 import json
 import re
 from datetime import timedelta
-from unittest.mock import AsyncMock
 
 import pytest
 import yaml
@@ -223,11 +222,3 @@ def test_the_log_skips_damaged_manifests(lab, cluster, etcd, secrets):
 
     assert [found["revision"] for found in json.loads(printed.out)["items"]] == [102, 104]
     assert re.findall(r"(\d+) is damaged: its manifest", printed.err) == ["101", "103", "105"]
-
-
-def test_a_cluster_named_log_can_still_be_backed_up(lab, monkeypatch):
-    monkeypatch.setattr("starters.backup._back_up", back_up := AsyncMock(return_value=0))
-    lab.wdrip("backup", "log", "--no-wait")
-    assert "--since" in lab.wdrip("backup", "log", "--help").out
-    lab.wdrip("backup", "log", "-n", "missing", fails=2)
-    back_up.assert_awaited_once_with("log", False, "table")

@@ -17,10 +17,8 @@ _MAX_SECONDS = 1_000_000 * 86_400
 
 _UNIX_TIME = re.compile(r"(1[0-9]{9})(?:([0-9]{3})|\.([0-9]+))?")
 """Seconds or milliseconds from 2001 to 2033. Other digits are more likely a date without hyphens."""
-_DATE_WITH_ZONE = re.compile(r"([0-9]{4}(?:-[0-9]{2}-[0-9]{2}|[0-9]{4}|-?W[0-9]{2}-?[0-9]))(Z|[-+][0-9:]+)")
 _LOOKALIKES = str.maketrans("\uff0b\uff0d\u2212\u2013\uff1a", "+---:")
 """Maps full-width and typographic signs to ASCII. Otherwise a UTC offset would be read as a time of day."""
-_SINGLE_DIGIT = re.compile(r"(?<=[-+T ])[0-9](?![0-9])")
 
 _UNIT_WORDS = {
     "d": "days?|天",
@@ -146,22 +144,11 @@ def parse_time(text: str) -> datetime:
         raise ValueError("is not a valid date and time") from None
     if weekday and weekday != _WEEKDAYS[time.weekday()]:
         raise AmbiguousTime("has a weekday that does not match its date")
-    if _had_other_value(text, time):
-        raise AmbiguousTime("can be read in more than one way")
     return time
 
 
 def _normalize(text: str) -> str:
     return " ".join(unicodedata.normalize("NFKC", text).translate(_LOOKALIKES).upper().split())
-
-
-def _had_other_value(text: str, time: datetime) -> bool:
-    """True if wdrip 0.5.0 read the text as another time."""
-    try:
-        former = parse_time_leniently(text)
-    except ValueError:
-        return False
-    return former.replace(tzinfo=former.tzinfo or UTC) != time.replace(tzinfo=time.tzinfo or UTC)
 
 
 def _split_date(text: str) -> tuple[datetime, str]:
@@ -219,23 +206,3 @@ def is_likely_range(text: str, time: datetime) -> bool:
         return False
     length = -offset - timedelta(hours=time.hour, minutes=time.minute)
     return length > timedelta(0) or length + timedelta(days=1) <= _LONGEST_RANGE_OVER_MIDNIGHT
-
-
-def parse_time_leniently(text: str) -> datetime:
-    """Parse an ISO 8601 time as wdrip 0.5.0 did, so that its files stay accepted. Raises ValueError."""
-    text = " ".join(text.translate(_LOOKALIKES).upper().split())
-    # Remove the space or the empty fraction that YAML allows before the zone.
-    text = re.sub(r"\.? ?(?=[-+Z])", "", re.sub(r"UTC$", "Z", text))
-    # Pad single digits, except in a week date such as 2026-W05-6.
-    if "W" not in text:
-        text = _SINGLE_DIGIT.sub(r"0\g<0>", text)
-    if date := _DATE_WITH_ZONE.fullmatch(text):
-        # `fromisoformat` takes any character after the date for the `T`, and the offset for the time of day.
-        text = f"{date[1]}T00:00{date[2]}"
-    try:
-        time = datetime.fromisoformat(text)
-        if time.tzinfo is not None:
-            time.astimezone(UTC)  # Raises OverflowError if the year in UTC is out of range.
-    except (ValueError, OverflowError):
-        raise ValueError("is not a valid date and time") from None
-    return time

@@ -16,7 +16,7 @@ from pydantic import BeforeValidator, Field, SecretStr
 from wdrip.errors import InvalidInput, SeveralInvalid
 from wdrip.models.base import patterns
 from wdrip.models.base.files.characters import Cause, find_non_ascii, hide_secret
-from wdrip.models.base.files.paths import exists, expand_home, expand_path
+from wdrip.models.base.files.paths import expand_home, expand_path
 from wdrip.models.base.files.shapes import Ascii, OverriddenBy, Suspicious, UniqueBy, Verbatim
 from wdrip.models.base.files.source import Source
 from wdrip.models.base.parsing import Document, FileWarning, field_error, format_warnings, read_with_warnings
@@ -309,10 +309,6 @@ class WdripConfig:
     def resolve_path(self, key: str, text: str) -> Path:
         """Resolve the path `text` of the setting `key`: `~` and variables are expanded, and a relative path
         starts at this file's folder. Raises InvalidInput if a variable is not set."""
-        # Prefer an existing file at the literal path: earlier versions may have put the key file there.
-        literal = expand_home(text, self.environment)
-        if exists(literal):
-            return literal.absolute()
         return expand_path(key, text, self.path.absolute().parent, self.environment)
 
     def warnings(self) -> list[str]:

@@ -191,10 +191,10 @@ def test_key_file_is_expanded_and_relative_to_the_configuration(tmp_path, monkey
     text = f"{ACCESS}      encryptionKeyFile: {written}\n"
     assert load(tmp_path, text).encryption_key_file == tmp_path / meant
 
-    # Where earlier versions created it.
+    # A file of that name in the current directory makes no difference.
     (current / written).parent.mkdir(exist_ok=True)
     (current / written).touch()
-    assert load(tmp_path, text).encryption_key_file == current / written
+    assert load(tmp_path, text).encryption_key_file == tmp_path / meant
 
 
 def test_token_from_the_environment_is_checked_like_the_key(tmp_path):

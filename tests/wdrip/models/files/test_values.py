@@ -163,11 +163,6 @@ def test_time_has_several_spellings(time):
     )
 
 
-@pytest.mark.parametrize("seconds", [0, 2**31 - 1])
-def test_unix_time_that_looks_like_no_date_is_accepted(seconds):
-    assert cluster(f"{CLUSTER}certificatesAfter: {seconds}").certificates_after.timestamp() == seconds
-
-
 def test_bytes_and_sets_are_read_as_python_writes_them():
     config = cluster(edited(CLUSTER, "- 192.168.0.1", "!!set {!!binary YXBp: null}"))
     assert config.sans == ["api"]

@@ -3,7 +3,6 @@
 import math
 import re
 from collections.abc import Collection
-from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import UTC, date, datetime
 from pathlib import PurePath
@@ -40,7 +39,7 @@ from wdrip.models.base.files.tree import (
     NodeError,
     parse_document,
 )
-from wdrip.models.base.times import RANGE_PROBLEM, is_likely_range, parse_time, parse_time_leniently
+from wdrip.models.base.times import RANGE_PROBLEM, is_likely_range, parse_time
 
 Location = tuple[int | str, ...]
 
@@ -54,9 +53,6 @@ _DECIMAL = re.compile(r"[-+]?[0-9][0-9_]{0,30}")
 _WITH_BASE = re.compile(r"[-+]?0(?:x[0-9a-fA-F]{1,30}|b[01]{1,64})")
 _FLOAT = re.compile(r"[-+]?(?:[0-9]+\.[0-9]*|\.[0-9]+|[0-9]+(?=[eE]))(?:[eE][-+][0-9]+)?")
 """Does not match `1e9`, which Kubernetes treats as a quantity string."""
-
-_DISTANT_UNIX_TIME = re.compile(r"0|(?!20)[2-9][0-9]{9}")
-"""Unix times that `parse_time` rejects, but that earlier versions read correctly from a file."""
 
 _VALUE_TAGS = frozenset(f"{TAG_PREFIX}{name}" for name in ("int", "float", "bool"))
 _TAGS = _VALUE_TAGS | {
@@ -315,11 +311,8 @@ def _read_unquoted(text: str, shape: Shape) -> str | bool | int | float:
     return float(text) if is_float and math.isfinite(float(text)) else text
 
 
-def _read_time(text: str) -> tuple[datetime | str, characters.Cause | None]:
+def _read_time(text: str) -> tuple[datetime, characters.Cause | None]:
     """Parse a time that has a time zone, with a warning if it is ambiguous. Raises PydanticCustomError."""
-    if _DISTANT_UNIX_TIME.fullmatch(text):
-        # `parse_time` rejects these Unix times, but earlier versions accepted them. Let pydantic parse them.
-        return text, None
     remedy = "write one such as 2026-12-21T08:00:00Z"
 
     def warn(problem: str, time: datetime) -> characters.Cause:
@@ -331,9 +324,6 @@ def _read_time(text: str) -> tuple[datetime | str, characters.Cause | None]:
         problem = "lacks the time zone"
     except ValueError as error:
         problem = str(error)
-    with suppress(ValueError):
-        if (time := parse_time_leniently(text)).tzinfo is not None:
-            return time, warn(problem, time)
     context = {"problem": problem, "remedy": remedy}
     raise PydanticCustomError("time", "{problem}; {remedy}", context)
 

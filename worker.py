@@ -107,8 +107,9 @@ from wdrip.store.keys.worker_check import KeyWatch
 from workflows.backup.copy import CopyBackup
 from workflows.backup.verify import VerifyBackup
 from workflows.backup.workflow import Backup, ScheduledBackup
+from workflows.change.allow_list import ChangeAllowList
+from workflows.change.rehearsal import Rehearse
 from workflows.cluster.workflow import Cluster
-from workflows.create.allow_list import ChangeAllowList
 from workflows.create.first_master import BootstrapFirstMaster
 from workflows.create.infrastructure import CreateInfrastructure
 from workflows.objects.read import DiffBackup, FindObjects
@@ -116,7 +117,6 @@ from workflows.objects.restore import RestoreObjects
 from workflows.recovery.workflow import Recover
 from workflows.sandbox.drill import FullDrill
 from workflows.sandbox.workflow import ExpireDumps, Sandbox
-from workflows.upgrade.rehearsal import Rehearse
 
 WORKFLOWS: Sequence[type] = (
     Cluster,

@@ -9,8 +9,8 @@ from pydantic import AwareDatetime, BaseModel, ConfigDict, Field
 
 from wdrip.models.backup.index import BackupEntry, BackupPurpose
 from wdrip.models.base.text import Text
-from wdrip.models.change.change import ChangeStage
-from wdrip.models.change.rotation import Rotation
+from wdrip.models.change_state.change import ChangeStage
+from wdrip.models.change_state.rotation import Rotation
 from wdrip.models.cluster.record import (
     ClusterKey,
     ClusterRecord,
@@ -18,7 +18,7 @@ from wdrip.models.cluster.record import (
     MachineRecord,
     Versions,
 )
-from wdrip.models.config.cluster import Network
+from wdrip.models.config.network import Network
 from wdrip.models.observation.addon import AddonHealth
 from wdrip.models.package import PackageEntry
 from wdrip.models.reconcile.decision import Act, QuorumLost, Wait

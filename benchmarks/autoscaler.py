@@ -63,7 +63,7 @@ class _Cluster:
         self._launched: datetime | None = None
 
     def list_activities(self) -> list[Callable[..., Any]]:
-        own = (self.reconcile_pass, self.set_desired, self.grow_pools, self.look_at_backups)
+        own = (self.reconcile_pass, self.set_desired, self.grow_pools, self.check_backups)
         return list((self._real | {_name_of(method): method for method in own}).values())
 
     @activity.defn
@@ -92,7 +92,7 @@ class _Cluster:
         return StepResult(attempts=())
 
     @activity.defn
-    def look_at_backups(self, _: ClusterKey) -> BackupHealth:
+    def check_backups(self, _: ClusterKey) -> BackupHealth:
         return BackupHealth(ok=True, reason="BackupRecent", message="")
 
     async def enable_autoscaling(self, stage: Stage) -> None:

@@ -125,7 +125,7 @@ class _Activities:
         """When each began."""
 
     def all_of(self) -> list[Callable[..., Any]]:
-        own = (self.reconcile_pass, self.grow_pools, self.shrink_pool, self.look_at_backups)
+        own = (self.reconcile_pass, self.grow_pools, self.shrink_pool, self.check_backups)
         every: list[Callable[..., Any]] = [*activities(self._cloud), *own]
         return list(
             {activity._Definition.must_from_callable(method).name: method for method in every}.values()
@@ -147,7 +147,7 @@ class _Activities:
         return self._revert_edit()
 
     @activity.defn
-    def look_at_backups(self, _: ClusterKey) -> BackupHealth:
+    def check_backups(self, _: ClusterKey) -> BackupHealth:
         return BackupHealth(ok=True, reason="BackupRecent", message="")
 
     def _revert_edit(self) -> StepResult:

@@ -84,7 +84,7 @@ EXAMPLES = {
     },
     "backup": {"prod": "", "prod --no-wait": ""},
     "backup verify": {"prod": "the newest backup", "prod --full": "", "prod --backup 20211002-1024": ""},
-    "backup policy": {"prod": "show it", "prod --set keep=8 --set tiers.daily=7": "change it"},
+    "backup policy": {"prod": "show it", "prod --set keep=8 --set tiers.weekly=12": "change it"},
     "backup download": {"prod -w snapshot.db --write-encryption-config encryption.yaml": ""},
     "backup diff": {"prod": "since the newest backup", "prod --backup 20211002-1024 --namespace shop": ""},
     "backup log": {"prod --namespace shop": "the last hour", "prod deployment/web --since 8h": ""},

@@ -20,8 +20,10 @@ WRONG_UPDATE = ErrorCode("model-update", "Check that an update fits the model's 
 COMPUTED_KEYS = ErrorCode("computed-keys", "Check that the keys of an update are known", "General")
 
 WRAPPERS = {
-    "wdrip.models.cluster.changes._update_change": "wdrip.models.change.change.Change",
-    "wdrip.models.cluster.changes._update_proxy_switch": "wdrip.models.change.proxy_switch.ProxySwitch",
+    "wdrip.models.change.transitions._update_change": "wdrip.models.change_state.change.Change",
+    "wdrip.models.change.transitions._update_proxy_switch": (
+        "wdrip.models.change_state.proxy_switch.ProxySwitch"
+    ),
     "wdrip.planning.pools.disk_zones._in_zone": "wdrip.models.observation.workload.NodeCapacity",
     "wdrip.planning.pools.shrink.with_target": "wdrip.models.reconcile.decision.Target",
     "workflows.cluster.managed.ManagedCluster.update_record": "wdrip.models.cluster.record.ClusterRecord",

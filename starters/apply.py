@@ -39,7 +39,7 @@ def command(name: str | None, config_file: Path | None, **flags: Any) -> int:
     if config_file is None:
         return _stop(name, options)
     from starters.client.cluster_file import read_cluster_config
-    from wdrip.models.apply.plan import ChangeRequest
+    from wdrip.models.change.plan import ChangeRequest
 
     config = read_cluster_config(config_file)
     if name not in (None, config.clusterid):

@@ -55,8 +55,8 @@ def rotate(*, name: str, complete: bool, stop: bool, plan: bool, yes: bool, wait
     )
     options.require_usable()
     from starters.shared.change import change_cluster
-    from wdrip.models.apply.plan import ChangeRequest
-    from wdrip.models.change.rotation import RotationAction
+    from wdrip.models.change.plan import ChangeRequest
+    from wdrip.models.change_state.rotation import RotationAction
 
     action = RotationAction.COMPLETE if complete else RotationAction.STOP if stop else RotationAction.START
     return asyncio.run(change_cluster(name, ChangeRequest(rotate=action), options))

@@ -44,7 +44,7 @@ def command(
         raise InvalidInput(
             "--rehearse", problem, f"write `wdrip upgrade {name} --kubernetes VERSION --rehearse`"
         )
-    from wdrip.models.apply.plan import ChangeRequest
+    from wdrip.models.change.plan import ChangeRequest
     from wdrip.planning.change.upgrade_versions import require_version
 
     if version is not None:

@@ -97,6 +97,12 @@ PARTS = {
     "node-setup": Part("own files and commands, their rollout and recovery", 20, _e2e("node_setup"), _BOTH),
     "spot": Part("reclaimed spot instances, and the fallback", 25, _e2e("spot"), _BOTH),
     "recovery": Part("recovery in place and onto another cluster", 25, _e2e("recovery")),
+    "last-writes": Part(
+        "a recovery under a writer, with one master and with three",
+        15,
+        _e2e("last_writes"),
+        (NEWEST_VERSION,),
+    ),
     "backups": Part("drills, damaged backups, crashes, retention", 10, _e2e("backups")),
     "continuous": Part("deltas, undo, point-in-time recovery", 20, _e2e("continuous_backup"), _BOTH),
     "recorder": Part(

@@ -43,7 +43,7 @@ from wdrip.models.backup.requests import (
     UploadedSnapshot,
 )
 from wdrip.models.base.stored import read_stored
-from wdrip.models.change.change import StageKind
+from wdrip.models.change_state.change import StageKind
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord, Phase
 from wdrip.models.cluster.reference import find_mismatch
 from wdrip.models.observation.cluster import MachineState

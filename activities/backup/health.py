@@ -50,7 +50,7 @@ _UNSUCCESSFUL = (
 class BackupHealthChecks(ActivityGroup):
     """Checks backups. Unlike most activities, this one is asynchronous, because Temporal's client is."""
 
-    @activity.defn(name="look_at_backups")
+    @activity.defn
     async def check_backups(self, cluster: ClusterKey) -> BackupHealth:
         """Check the backups against the policy, record metrics, and keep the continuous backup running.
 

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from activities.machine.release import read_losses
 from activities.support.clients import Clients
 from wdrip.models.api.stored_objects import StoredObjects
-from wdrip.models.apply.plan import ChangePlan
+from wdrip.models.change.plan import ChangePlan
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import MachineState
 from wdrip.models.reconcile.memory import Memory

@@ -22,7 +22,7 @@ from activities.support import clock
 from activities.support.clients import ActivityGroup, Clients
 from wdrip.clients.ecs import EcsClient, is_image_family
 from wdrip.errors import InvalidInput
-from wdrip.models.apply.plan import ChangePlan, ChangeRequest, PlanTask
+from wdrip.models.change.plan import ChangePlan, ChangeRequest, PlanTask
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.node_setup import NodeSetup

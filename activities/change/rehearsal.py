@@ -30,9 +30,9 @@ from activities.support.parallel import run_both
 from wdrip.clients.ecs import EcsClient
 from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.errors import InvalidInput, PermanentError
-from wdrip.models.apply.rehearsal import ApiInventory, RehearsalReport, RehearsalRequest
-from wdrip.models.change.change import Change
-from wdrip.models.change.template import Template
+from wdrip.models.change.rehearsal import ApiInventory, RehearsalReport, RehearsalRequest
+from wdrip.models.change_state.change import Change
+from wdrip.models.change_state.template import Template
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.package import PackageEntry
 from wdrip.nodes import change_operations as operations

@@ -13,8 +13,8 @@ from activities.runtime.step_activity import StepCall, run_attempt, step_activit
 from activities.support.clients import ActivityGroup, Clients
 from activities.tasks import StepResult
 from wdrip.errors import OutdatedError, PermanentError
-from wdrip.models.change.change import StageKind
-from wdrip.models.cluster.changes import record_for_action
+from wdrip.models.change.transitions import record_for_action
+from wdrip.models.change_state.change import StageKind
 from wdrip.models.cluster.record import ClusterRecord
 
 ACTIONS: Mapping[StageKind, Callable[[Clients, ClusterRecord], list[str]]] = MappingProxyType(
@@ -34,7 +34,7 @@ ACTIONS: Mapping[StageKind, Callable[[Clients, ClusterRecord], list[str]]] = Map
 
 
 class StageSteps(ActivityGroup):
-    @step_activity("run_stage")
+    @step_activity
     def run_stage(self, task: StepCall) -> StepResult:
         """Run the current stage's action, or its part for one Node. Its notes become the attempt's detail."""
         change, kind, node = task.record.change, task.record.stage_kind, task.act.target.node_name

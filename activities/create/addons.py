@@ -95,7 +95,7 @@ class Addons(ActivityGroup):
         with cluster_api(self._clients, record) as api:
             return _describe_proxy_fallback(api, record)
 
-    @activity.defn(name="look_at_addons", no_thread_cancel_exception=True)
+    @activity.defn(no_thread_cancel_exception=True)
     def check_addons(self, task: AddonsTask) -> AddonHealth:
         """Wait up to `task.patience` seconds for kube-system and Services to be healthy; return the result.
 

@@ -23,7 +23,7 @@ from wdrip.clients.vpc import VpcClient
 from wdrip.errors import InvalidInput, PermanentError, SeveralInvalid, WdripError
 from wdrip.infrastructure.template import stack_template
 from wdrip.models.base.version import minor
-from wdrip.models.change.findings import Finding
+from wdrip.models.change_state.findings import Finding
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.optional_addon import enabled_addons
 from wdrip.models.config.provider import Provider

@@ -17,7 +17,7 @@ from wdrip import names
 from wdrip.clients.ecs_options import MachineOptions
 from wdrip.errors import TemporaryError, WdripError
 from wdrip.models.api import resources
-from wdrip.models.change.template import Transition
+from wdrip.models.change_state.template import Transition
 from wdrip.models.cluster.digests import master_digest
 from wdrip.models.cluster.record import MachineRecord
 from wdrip.models.config.cluster import ClusterConfig
@@ -54,17 +54,15 @@ class Bootstrap(ActivityGroup):
         run_both(partial(self._run, task, start), partial(self._set_endpoint_address, task))
 
     @activity.defn(no_thread_cancel_exception=True)
-    def init_control_plane(self, task: InitTask) -> str | None:
-        """Run `kubeadm init` and wait for the API server. Returns None; 0.3.0 returned a string."""
+    def init_control_plane(self, task: InitTask) -> None:
+        """Run `kubeadm init` and wait for the API server."""
         init = operations.init_control_plane(kubeadm_yaml(task), task.machine.node_name)
         register = operations.until_node_registered(init)
-        # The address is already set, unless version 0.5.0 or older has started etcd.
-        run_both(partial(self._run, task, register), partial(self._set_endpoint_address, task))
+        self._run(task, register)
         # Begin two later steps while kubeadm finishes. They repeat this work, and report its errors.
         early = partial(run_both, partial(self._try_pod_network, task), partial(self._try_crds, task))
         run_both(partial(self._run, task, init), early)
         MachineSetup(self._clients, task).run_after_join()
-        return None
 
     @activity.defn(no_thread_cancel_exception=True)
     def configure_pod_network(self, task: NodeTask) -> None:

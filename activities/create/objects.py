@@ -33,7 +33,7 @@ class Kubernetes(ActivityGroup):
         with cluster_api(self._clients, task.record) as api:
             await_node(api, task.machine.node_name)
 
-    @activity.defn(name="define_objects", no_thread_cancel_exception=True)
+    @activity.defn(no_thread_cancel_exception=True)
     def create_default_objects(self, record: ClusterRecord) -> None:
         """Install the CRDs, and create the default MasterSet and NodePool unless they exist."""
         with cluster_api(self._clients, record) as api:

@@ -25,7 +25,7 @@ class CrdSteps:
     def __init__(self, clients: Clients) -> None:
         self._clients = clients
 
-    @attempt_activity("restore_definitions")
+    @attempt_activity
     def restore_definitions(self, task: StepCall) -> None:
         """Let terminating CRDs finish, and create missing ones. Then recreate each object of the stored copy
         that is missing, or is terminating because its CRD was deleted. Other objects are not changed."""

@@ -70,7 +70,7 @@ class MachineSteps:
         self._clients = clients
         self._joiner = NodeJoiner(clients)
 
-    @step_activity("drain")
+    @step_activity
     def drain(self, task: StepCall) -> StepResult:
         """Cordon the Node and evict its pods until the deadline. Remaining pods are only reported."""
         must_keep_workloads_ready = task.act.target.watched
@@ -101,13 +101,13 @@ class MachineSteps:
         detail = result.refusal.describe("pods were left on the Node: ") if result.refusal else left
         return StepResult(attempts=(make_attempt(task, outcome, detail, blocked_by=blocked_by),))
 
-    @attempt_activity("uncordon")
+    @attempt_activity
     def uncordon(self, task: StepCall) -> None:
         """Uncordon the Node; a missing one is ignored."""
         with cluster_api(self._clients, task.record) as api:
             api.set_unschedulable(self._node_name(task), False)
 
-    @attempt_activity("start_machine")
+    @attempt_activity
     def start_machine(self, task: StepCall) -> None:
         """Start a stopped machine, and wait until its Cloud Assistant responds."""
         ecs, instance_id = self._ecs(task), task.act.target.instance_id
@@ -116,7 +116,7 @@ class MachineSteps:
             ecs.start_instance(instance_id)
         await_running(ecs, instance_id)
 
-    @attempt_activity("restart_services")
+    @attempt_activity
     def restart_services(self, task: StepCall) -> None:
         """Restart containerd, the kubelet and a stopped etcd, and replace an expired kubelet certificate.
 
@@ -127,7 +127,7 @@ class MachineSteps:
         if lacks_kubelet_certificate(output):
             replace_kubelet_certificate(self._clients, _node_task(task, machine))
 
-    @attempt_activity("renew_certificates")
+    @attempt_activity
     def renew_certificates(self, task: StepCall) -> None:
         """Renew a master's certificates, and wait until its API server uses the new one."""
         machine, ecs = self._require_machine(task), self._ecs(task)
@@ -137,7 +137,7 @@ class MachineSteps:
             replace_kubelet_certificate(self._clients, _node_task(task, machine))
             run_operation(ecs, machine.instance_id, renew_certificates())
 
-    @attempt_activity("reboot")
+    @attempt_activity
     def reboot(self, task: StepCall) -> str:
         """Force a reboot, since the machine's fault may prevent a clean shutdown.
 
@@ -152,7 +152,7 @@ class MachineSteps:
         responds = responds_after_boot(ecs, instance_id, RESPONSE_SECONDS)
         return "" if responds else "it is running again, but its Cloud Assistant is not responding"
 
-    @attempt_activity("replace_system_disk")
+    @attempt_activity
     def replace_system_disk(self, task: StepCall) -> str:
         """Replace the system disk, and wait until Cloud Assistant responds."""
         record, ecs, instance_id = task.record, self._ecs(task), task.act.target.instance_id
@@ -187,7 +187,7 @@ class MachineSteps:
         await_running(ecs, instance_id)
         return data_loss_note
 
-    @attempt_activity("join_worker")
+    @attempt_activity
     def join_worker(self, task: StepCall) -> None:
         """Install the software, join the machine to its pool, and wait until its Node is Ready."""
         machine = self._require_machine(task)
@@ -202,7 +202,7 @@ class MachineSteps:
         prepare_disks(self._clients, _node_task(task, machine), were_used=True)
         self.join_and_await(task, machine.instance_id, machine.node_pool, pool.spec)
 
-    @attempt_activity("delete_machine")
+    @attempt_activity
     def delete_machine(self, task: StepCall) -> str:
         """Delete the machine with its disk, and wait until it is gone.
 
@@ -227,7 +227,7 @@ class MachineSteps:
         delete_and_await(ecs, task.record, target.instance_id)
         return data_loss_note
 
-    @attempt_activity("delete_node")
+    @attempt_activity
     def delete_node(self, task: StepCall) -> None:
         """Delete the Node object, unless its machine exists after all."""
         target = task.act.target
@@ -236,7 +236,7 @@ class MachineSteps:
         with cluster_api(self._clients, task.record) as api:
             api.delete_node(target.node_name)
 
-    @step_activity("tag_machines")
+    @step_activity
     def tag_machines(self, task: StepCall) -> StepResult:
         """Restore the missing cluster, role, pool, spec and data disk tags of machines."""
         return StepResult(

@@ -26,7 +26,7 @@ from wdrip import names
 from wdrip.clients.ecs import EcsClient, MachineDisk
 from wdrip.errors import PermanentError
 from wdrip.models.base import patterns
-from wdrip.models.change.template import Transition
+from wdrip.models.change_state.template import Transition
 from wdrip.models.cluster.record import ClusterRecord, MachineRecord
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.package import AddonEntry, PackageEntry

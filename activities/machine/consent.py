@@ -11,7 +11,7 @@ from wdrip.clients.kubernetes.objects.custom_resources import node_pool_state
 from wdrip.errors import PermanentError, WdripError
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import MachineState
-from wdrip.models.observation.workload import LocalVolume
+from wdrip.models.reconcile.local_data import LocalVolume
 from wdrip.planning.workloads.consent import describe_deleted, describe_hold, may_destroy
 
 

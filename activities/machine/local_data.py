@@ -14,7 +14,8 @@ from wdrip.clients.kubernetes.objects.pods import pod_state
 from wdrip.clients.kubernetes.objects.volumes import volume_states, with_volumes
 from wdrip.errors import WdripError
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord
-from wdrip.models.observation.workload import LocalVolume, NodeData, Workload
+from wdrip.models.observation.workload import Workload
+from wdrip.models.reconcile.local_data import LocalVolume, NodeData
 from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.facts.topology import instance_of
 from wdrip.planning.workloads.host_paths import find_directories

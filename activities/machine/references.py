@@ -5,7 +5,8 @@ from functools import partial
 
 from wdrip.clients.ecs import EcsClient
 from wdrip.errors import InvalidInput, WdripError
-from wdrip.models.config.cluster import Disk, Iaas
+from wdrip.models.config.disk import Disk
+from wdrip.models.config.iaas import Iaas
 
 _Checks = list[tuple[str, Callable[[str], None]]]
 """Pairs of a field, and a function that takes the field and raises InvalidInput."""

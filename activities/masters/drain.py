@@ -22,8 +22,9 @@ from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.errors import PermanentError
 from wdrip.models.api.node_pool import DrainPolicy
 from wdrip.models.observation.cluster import MachineState
-from wdrip.models.observation.workload import LocalVolume, Workload
+from wdrip.models.observation.workload import Workload
 from wdrip.models.reconcile.decision import Target
+from wdrip.models.reconcile.local_data import LocalVolume
 from wdrip.planning.masters.rollout import count_required_ready, describe_blocked, plan_master_evictions
 from wdrip.planning.pools.drain import DrainOutcome
 from wdrip.planning.workloads.removal import list_ready_nodes

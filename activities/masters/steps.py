@@ -60,7 +60,7 @@ class MasterSteps:
         self._clients = clients
         self._joiner = NodeJoiner(clients)
 
-    @step_activity("launch_master")
+    @step_activity
     def launch_master(self, task: StepCall) -> StepResult:
         """Launch master machines in parallel and install the binaries. Returns one attempt per zone, which
         has failed unless the zone provided all requested machines."""
@@ -75,7 +75,7 @@ class MasterSteps:
             attempts[attempt.subject] = kept.model_copy(update={"launched": launched})
         return StepResult(attempts=tuple(attempts.values()))
 
-    @attempt_activity("join_etcd")
+    @attempt_activity
     def join_etcd(self, task: StepCall) -> str:
         """Install the software, send the secrets, add the machine to etcd as a learner, and start etcd."""
         node = self._node_task(task, task.act.target.instance_id)
@@ -103,7 +103,7 @@ class MasterSteps:
         operation = etcd.start_joining_etcd(name, ip, task.record.uid, member_id, endpoints)
         self._joiner.run(node, operation)
 
-    @attempt_activity("promote_member")
+    @attempt_activity
     def promote_member(self, task: StepCall) -> None:
         """Promote an etcd learner to a voter. etcd rejects a learner that has not caught up."""
         ecs, members = self._recall_etcd(task)
@@ -111,7 +111,7 @@ class MasterSteps:
         operation = etcd.promote_etcd_member(member_id, _PROMOTION_SECONDS)
         run_on_voter(ecs, members, operation, besides=(member_id,))
 
-    @step_activity("join_control_plane")
+    @step_activity
     def join_control_plane(self, task: StepCall) -> StepResult:
         """Join machines that are etcd voters to the control plane, in parallel, with their pod network."""
         memory = self._recall(task)
@@ -125,28 +125,27 @@ class MasterSteps:
         calls = [partial(join_one, instance_id) for instance_id in task.act.target.instance_ids]
         return StepResult(attempts=tuple(run_parallel(calls, MAX_PARALLEL_JOINS)))
 
-    @attempt_activity("check_master")
+    @attempt_activity
     def check_master(self, task: StepCall) -> str:
         """Check that a new master reads Secrets, runs its controllers and reaches Services."""
         ecs = self._clients.ecs(task.record.provider)
         return _await_working_master(ecs, task.record, task.act.target.instance_id)
 
-    # The name `set_backends` is taken by an activity of cluster creation.
-    @attempt_activity("set_master_backends")
-    def set_backends(self, task: StepCall) -> None:
+    @attempt_activity
+    def set_master_backends(self, task: StepCall) -> None:
         """Make the target's machines the load balancer's only backends. With two or more, spread CoreDNS."""
         instance_ids = task.act.target.instance_ids
         update_backends(self._clients.ros(task.record.provider), task.record, instance_ids, task.attempt_id)
         if len(instance_ids) > 1:
             _spread_dns(self._clients, task.record)
 
-    @attempt_activity("move_leader")
+    @attempt_activity
     def move_leader(self, task: StepCall) -> None:
         """Move etcd's leadership to the member `target.to_member_id`."""
         ecs, members = self._recall_etcd(task)
         run_on_voter(ecs, members, etcd.move_etcd_leader(task.act.target.to_member_id))
 
-    @attempt_activity("defragment")
+    @attempt_activity
     def defragment(self, task: StepCall) -> None:
         """Free the unused space in the database file of the master's etcd member."""
         ecs, members = self._read_etcd(task)
@@ -160,7 +159,7 @@ class MasterSteps:
         machine = require_machine(ecs, task.record, task.act.target.instance_id)
         run_operation(ecs, machine.instance_id, etcd.defragment_etcd_member(machine.private_ip))
 
-    @attempt_activity("remove_member")
+    @attempt_activity
     def remove_member(self, task: StepCall) -> str:
         """Remove the member from etcd, then stop the services on its machine if that still responds."""
         ecs, members = self._read_etcd(task)
@@ -181,12 +180,12 @@ class MasterSteps:
         result = query_machine(ecs, machine.instance_id, leave_cluster(), _STOP_SECONDS)
         return f"could not stop the services on {machine.instance_id}" if result.output is None else ""
 
-    @step_activity("restart_controllers")
+    @step_activity
     def restart_controllers(self, task: StepCall) -> StepResult:
         """Restart the controller manager and the scheduler on the target's masters, in parallel."""
         return repairs.restart_controllers(self._clients, task)
 
-    @step_activity("repair_joins")
+    @step_activity
     def repair_joins(self, task: StepCall) -> StepResult:
         """Rewrite the damaged objects that joins need."""
         return repairs.repair_joins(self._clients, task)

@@ -20,7 +20,8 @@ from wdrip.clients.kubernetes.stream import reject_malformed
 from wdrip.errors import WdripError
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import ApiRead, NodeState, Observed
-from wdrip.models.observation.workload import LocalVolume, PodState
+from wdrip.models.observation.workload import PodState
+from wdrip.models.reconcile.local_data import LocalVolume
 from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.survey import Survey
 from wdrip.planning.facts.local_data import note_pods

@@ -21,13 +21,8 @@ from wdrip.models.observation.cluster import (
     Observed,
     RetiredMachine,
 )
-from wdrip.models.observation.workload import (
-    LOST_VOLUMES,
-    EvictedWorkloads,
-    LocalVolume,
-    NodeData,
-    WorkloadWait,
-)
+from wdrip.models.observation.workload import LOST_VOLUMES, EvictedWorkloads, WorkloadWait
+from wdrip.models.reconcile.local_data import LocalVolume, NodeData
 from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.topology import instance_of

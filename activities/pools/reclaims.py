@@ -35,8 +35,8 @@ from wdrip.models.api.node_pool import DrainPolicy
 from wdrip.models.base.text import truncate
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import ClusterObservation, MachineState, NodePoolState
-from wdrip.models.observation.workload import LocalVolume
 from wdrip.models.reconcile.decision import Act, Launch, Target
+from wdrip.models.reconcile.local_data import LocalVolume
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.nodes.operations import parse_seconds_left, read_notice

@@ -70,7 +70,7 @@ class PoolSteps:
         self._clients = clients
         self._machines = MachineSteps(clients)
 
-    @step_activity("grow_pools")
+    @step_activity
     def grow_pools(self, task: StepCall) -> StepResult:
         """Launch and join the machines in parallel, until each is Ready. One failure delays no others."""
         return self.add_machines(task)
@@ -90,7 +90,7 @@ class PoolSteps:
         ]
         return StepResult(attempts=tuple(run_parallel(calls, MAX_LAUNCHES)))
 
-    @step_activity("shrink_pool")
+    @step_activity
     def shrink_pool(self, task: StepCall) -> StepResult:
         """Lower `desiredCapacity` if the step has a size, then drain and delete the machines in parallel.
 
@@ -128,7 +128,7 @@ class PoolSteps:
             attempts[0] = attempts[0].model_copy(update={"resize": resize})
         return StepResult(attempts=tuple(attempts))
 
-    @step_activity("set_desired")
+    @step_activity
     def set_desired(self, task: StepCall) -> StepResult:
         """Write the pool's `desiredCapacity`."""
         target = task.act.target
@@ -138,7 +138,7 @@ class PoolSteps:
         before = pool.spec.infra.desired_capacity if pool else None
         return StepResult(attempts=(self._write_size(task, before, target.desired),))
 
-    @step_activity("release_pool")
+    @step_activity
     def release_pool(self, task: StepCall) -> StepResult:
         """Remove wdrip's finalizer from a deleted pool, once none of its machines is left."""
 

@@ -94,7 +94,6 @@ def reconcile(access: Access, task: PassTask) -> Pass:
         decision=plan.chosen,
         masters_settled=plan.masters_settled,
         looked=ObservationSummary(
-            at=observation.at,
             api=observation.api,
             quorum=bool(describe_quorum_return(observation.api, observation.members)),
             replicas=observation.master_set.replicas if observation.master_set else stored_replicas,

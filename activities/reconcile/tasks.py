@@ -100,8 +100,6 @@ class RecordChange(_Task):
 class ObservationSummary(_Task):
     """What the workflow needs of an observation besides the decision."""
 
-    at: AwareDatetime
-    """Nothing reads it any more, but wdrip 0.3.0 needs it after a rollback."""
     api: Health
     quorum: bool
     """True if the observation proves that etcd has a quorum. False does not prove that it is lost."""

@@ -9,7 +9,7 @@ from wdrip import names
 from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.backup.index import BackupEntry
 from wdrip.models.base.stored import read_stored
-from wdrip.models.change.rotation import FIRST_GENERATION
+from wdrip.models.change_state.rotation import FIRST_GENERATION
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.recovery.plan import MAY_TRUST_RETIRED, RecoveryPlan
 from wdrip.security.bundle import SecretsBundle

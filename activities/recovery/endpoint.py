@@ -15,7 +15,7 @@ from wdrip.planning.recovery.plan import plan_pool_rebinding
 
 
 class RecoveryEndpoint(ActivityGroup):
-    @stage_activity("switch_endpoint")
+    @stage_activity
     def switch_endpoint(self, task: StageCall) -> None:
         """Make the new master the only backend, wait until it serves its Node, and tag it as a master."""
         record, machine = task.record, task.node.machine
@@ -40,7 +40,7 @@ class RecoveryEndpoint(ActivityGroup):
         ecs.tag_instances([machine.instance_id], {names.TAG_ROLE: names.ROLE_MASTER})
         remember_recovery(self._clients.bucket(record.provider), task)
 
-    @stage_activity("switch_back")
+    @stage_activity
     def switch_back(self, task: StageCall) -> None:
         """Roll back `switch_endpoint`: restore the previous backends, and remove the new master's role."""
         ecs = self._clients.ecs(task.record.provider)
@@ -50,7 +50,7 @@ class RecoveryEndpoint(ActivityGroup):
         update_backends(ros, task.record, previous, f"recovery/{task.attempt_id}/back")
         forget_recovery(self._clients.bucket(task.record.provider), task)
 
-    @stage_activity("bind_pools")
+    @stage_activity
     def bind_pools(self, task: StageCall) -> tuple[str, ...]:
         """Remove the source's cloud settings from the restored NodePools. Return the changed pools' names."""
         source = read_backup_record(self._clients, task.record.provider, task.backup)

@@ -16,8 +16,8 @@ from activities.support.clients import ActivityGroup
 from activities.tasks import RecoveredTrust, RetireTask
 from wdrip import names
 from wdrip.errors import InvalidInput, PermanentError
-from wdrip.models.change.rotation import Trust
-from wdrip.models.config.cluster import Network
+from wdrip.models.change_state.rotation import Trust
+from wdrip.models.config.network import Network
 from wdrip.models.recovery.plan import MAY_TRUST_RETIRED, format_same_recovery
 from wdrip.planning.backup.versions import can_read
 from wdrip.planning.recovery.plan import with_network_of
@@ -32,7 +32,7 @@ _LOCK_HOLDER = "recovery"
 
 
 class RecoveryIdentity(ActivityGroup):
-    @stage_activity("stage_identity")
+    @stage_activity
     def stage_identity(self, task: StageCall) -> Network:
         """Write the recovered secrets to a staging object, and return the restored cluster's network.
 
@@ -88,7 +88,7 @@ class RecoveryIdentity(ActivityGroup):
         # Those hashes are lost. Use the ones in the backup, unless it is another cluster's.
         return bundle if is_own_backup else replace(bundle, packages=())
 
-    @stage_activity("adopt_identity")
+    @stage_activity
     def adopt_identity(self, task: StageCall) -> RecoveredTrust | None:
         """Activate the staged secrets, and return their state if they follow a rotation.
 
@@ -122,7 +122,7 @@ class RecoveryIdentity(ActivityGroup):
         stages = list_credential_stages(record, rotation, source, has_same_keys=is_same)
         return RecoveredTrust(rotation=rotation, follow_up=stages)
 
-    @activity.defn(name="forget_former", no_thread_cancel_exception=True)
+    @activity.defn(no_thread_cancel_exception=True)
     def delete_previous_secrets(self, task: RetireTask) -> None:
         """Delete the recovery's copy of the previous secrets, and the staged secrets."""
         name, bucket = task.cluster.name, self._clients.bucket(task.cluster.provider)
@@ -130,7 +130,7 @@ class RecoveryIdentity(ActivityGroup):
             bucket.delete(names.previous_secrets_key(name, task.attempt_id))
             bucket.delete(names.staged_secrets_key(name, task.attempt_id))
 
-    @stage_activity("put_identity_back")
+    @stage_activity
     def roll_back_identity(self, task: StageCall) -> None:
         """Roll back `adopt_identity` and `stage_identity`, as far as they ran."""
         name, attempt_id = task.record.name, task.attempt_id

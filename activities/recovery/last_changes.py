@@ -65,7 +65,7 @@ class _Reports(NamedTuple):
 
 
 class RecoveryLastChanges(ActivityGroup):
-    @stage_activity("catch_up")
+    @stage_activity
     def catch_up(self, task: StageCall) -> LastChanges:
         """Copy the old masters' changes since the planned state, without disturbing them.
 
@@ -87,7 +87,7 @@ class RecoveryLastChanges(ActivityGroup):
             )
             return self._copy(task, planned, reports, task.backup.taken_at)
 
-    @stage_activity("take_last_changes")
+    @stage_activity
     def take_last_changes(self, task: StageCall) -> LastChanges:
         """Stop the old API servers, and copy the changes since `catch_up`. Raises as `catch_up` does."""
         reached = _require_caught_up(task)
@@ -98,7 +98,7 @@ class RecoveryLastChanges(ActivityGroup):
             incomplete = reached.model_copy(update={"source": "", "has_quorum": False})
             return self._copy(task, incomplete, reports, read_at)
 
-    @stage_activity("unfence_old_masters")
+    @stage_activity
     def unfence_old_masters(self, task: StageCall) -> None:
         """Roll back `take_last_changes`: start the old masters' API servers, and their stopped machines."""
         ecs, reached = self._ecs(task), _require_caught_up(task)

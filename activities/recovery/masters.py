@@ -54,7 +54,7 @@ def _describe_member(task: StageCall) -> backups.NewMember:
 
 
 class RecoveryMasters(ActivityGroup):
-    @stage_activity("build_recovery_master")
+    @stage_activity
     def build_recovery_master(self, task: StageCall) -> MachineRecord:
         """Launch a machine, install the package and deliver the staged secrets."""
         record, ecs = task.record, self._ecs(task)
@@ -68,14 +68,14 @@ class RecoveryMasters(ActivityGroup):
         self._prepare_setup(task, machine).run_on_master(MachineSetup.run_before_join, optional=True)
         return machine
 
-    @stage_activity("finish_recovery_setup")
+    @stage_activity
     def finish_recovery_setup(self, task: StageCall) -> str:
         """Run the new master's `postKubeadmCommands`. Return why its set-up is incomplete, if it is."""
         return self._prepare_setup(task, task.node.machine).run_on_master(
             MachineSetup.run_after_join, optional=True
         )
 
-    @stage_activity("prove_backup")
+    @stage_activity
     def run_restore_test(self, task: StageCall) -> Verification:
         """Restore the backup into a temporary etcd on the new machine, and store the result in its entry."""
         entry, provider = task.backup, task.record.provider
@@ -91,7 +91,7 @@ class RecoveryMasters(ActivityGroup):
             store.record_verification(entry.date, result)
         return result
 
-    @stage_activity("restore_backup")
+    @stage_activity
     def restore_backup(self, task: StageCall) -> RestoredEtcd:
         """Start a one-member etcd from the backup, replay the plan's deltas, and finish the installation.
 
@@ -132,7 +132,7 @@ class RecoveryMasters(ActivityGroup):
             with falling_back(bucket, task.plan, point):
                 return self._run(task, replay_changes(changes, task.node.machine.private_ip))
 
-    @stage_activity("start_restored_control_plane")
+    @stage_activity
     def start_restored_control_plane(self, task: StageCall) -> None:
         """Start the private API server with certificates for this cluster, and register the new Node."""
         record, machine = task.record, task.node.machine
@@ -146,7 +146,7 @@ class RecoveryMasters(ActivityGroup):
             steps.append(operations.configure_pod_network(machine.node_name, pod_cidr, deadline_seconds=0))
         run_parallel([partial(self._run, task, step) for step in steps], len(steps))
 
-    @stage_activity("clean_stale")
+    @stage_activity
     def remove_stale_nodes(self, task: StageCall) -> tuple[str, ...]:
         """Delete the restored Nodes whose machines are gone, with their objects. Return their names.
 
@@ -166,7 +166,7 @@ class RecoveryMasters(ActivityGroup):
             self._run(task, clean(gone[start : start + _NODES_PER_COMMAND], stopped=stopped))
         return tuple(gone)
 
-    @stage_activity("check_restored_node")
+    @stage_activity
     def check_restored_node(self, task: StageCall) -> None:
         """Wait until the new Node is Ready, then replace the private API server with the control plane."""
         machine, has_wdrip_network = task.node.machine, task.record.config.network.is_ours
@@ -178,7 +178,7 @@ class RecoveryMasters(ActivityGroup):
         )
         self._run(task, start)
 
-    @stage_activity("release_recovery_master")
+    @stage_activity
     def release_recovery_master(self, task: StageCall) -> None:
         """Roll back `build_recovery_master`: delete the machine, and wait until it is gone."""
         delete_instances(self._ecs(task), "the recovery's machine", lambda: self._find_new_masters(task))

@@ -30,7 +30,7 @@ from wdrip.planning.recovery.sizes import SizeChanges, plan_sizes
 
 
 class RecoveryAddons(ActivityGroup):
-    @stage_activity("bind_addons")
+    @stage_activity
     def bind_addons(self, task: StageCall) -> tuple[str, ...]:
         """Replace images from the backup's package that this cluster's machines lack; return the changes.
 

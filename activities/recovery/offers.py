@@ -290,7 +290,7 @@ class RecoveryOffers(ActivityGroup):
                     sizes[entry.path] = copy.size
         return sizes
 
-    @activity.defn(name="judge_consent", no_thread_cancel_exception=True)
+    @activity.defn(no_thread_cancel_exception=True)
     def check_auto_approval(self, task: PolicyApprovalTask) -> PolicyApproval:
         """Check whether the cluster's policy allows the offered recovery to begin now."""
         verdict = decide_auto_approval(

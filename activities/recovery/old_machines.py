@@ -52,13 +52,13 @@ _READ_ATTEMPTS = 5
 
 
 class RecoveryPreflight(ActivityGroup):
-    @stage_activity("look_again")
+    @stage_activity
     def confirm_quorum_lost(self, task: StageCall) -> None:
         _require_quorum_lost(self._clients, task.record)
 
 
 class OldMachines(ActivityGroup):
-    @stage_activity("set_old_aside")
+    @stage_activity
     def stop_old_machines(self, task: StageCall) -> tuple[str, ...]:
         """Tag the replaced machines as retired and stop them, preserving their disks.
 
@@ -86,7 +86,7 @@ class OldMachines(ActivityGroup):
         stop_machines(ecs, record, ids)
         return deletable
 
-    @stage_activity("take_old_back")
+    @stage_activity
     def restart_old_machines(self, task: StageCall) -> None:
         """Roll back `stop_old_machines`: restore the machines' roles, then start them.
 

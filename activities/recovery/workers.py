@@ -39,7 +39,7 @@ _RESTARTED = "kubectl.kubernetes.io/restartedAt"
 
 
 class RecoveryWorkers(ActivityGroup):
-    @stage_activity("renew_workers")
+    @stage_activity
     def restart_worker_services(self, task: StageCall) -> tuple[str, ...]:
         """Restart kubelet and kube-proxy on the worker nodes, and CoreDNS. Return the first few failures.
 
@@ -78,7 +78,7 @@ class RecoveryWorkers(ActivityGroup):
                 return False
         return True
 
-    @stage_activity("await_workers")
+    @stage_activity
     def await_workers(self, task: StageCall) -> str:
         """Wait until every running worker node is Ready. Return a message if some are not by the deadline.
 

@@ -11,8 +11,8 @@ from activities.store.secrets import read_bundle
 from activities.support import clock
 from activities.support.clients import Clients
 from wdrip.errors import WdripError
-from wdrip.models.apply.plan import ChangePlan
-from wdrip.models.change.rotation import RotationAction
+from wdrip.models.change.plan import ChangePlan
+from wdrip.models.change_state.rotation import RotationAction
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import MachineState
 from wdrip.models.reconcile.dependents import Dependent, NameList

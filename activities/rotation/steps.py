@@ -31,7 +31,7 @@ _IDENTITY_SECONDS = 40
 
 
 class RotationSteps(ActivityGroup):
-    @step_activity("update_credentials")
+    @step_activity
     def update_credentials(self, task: StepCall) -> StepResult:
         """Install the current credentials on the step's machines, and annotate their Nodes."""
         update = partial(

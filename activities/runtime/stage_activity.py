@@ -49,17 +49,12 @@ Owner = TypeVar("Owner", bound=ActivityGroup)
 Result = TypeVar("Result")
 
 
-def stage_activity(
-    name: str,
-) -> Callable[[Callable[[Owner, StageCall], Result]], Callable[[Owner, RecoverTask], Result]]:
-    """Register a method as the activity `name`, whose input is a `RecoverTask`."""
+def stage_activity(method: Callable[[Owner, StageCall], Result]) -> Callable[[Owner, RecoverTask], Result]:
+    """Register a method as an activity whose input is a `RecoverTask`."""
 
-    def decorate(method: Callable[[Owner, StageCall], Result]) -> Callable[[Owner, RecoverTask], Result]:
-        def run(self: Owner, task: RecoverTask) -> Result:
-            return method(self, read_stage(self._clients, task))
+    def run(self: Owner, task: RecoverTask) -> Result:
+        return method(self, read_stage(self._clients, task))
 
-        # Temporal converts payloads by these annotations; an annotated `self` would count as an argument.
-        run.__annotations__ = {"task": RecoverTask, "return": method.__annotations__["return"]}
-        return activity.defn(name=name, no_thread_cancel_exception=True)(run)
-
-    return decorate
+    # Temporal converts payloads by these annotations; an annotated `self` would count as an argument.
+    run.__annotations__ = {"task": RecoverTask, "return": method.__annotations__["return"]}
+    return activity.defn(name=method.__name__, no_thread_cancel_exception=True)(run)

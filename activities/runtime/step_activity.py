@@ -41,38 +41,31 @@ class _HasClients(Protocol):
 Owner = TypeVar("Owner", bound=_HasClients)
 
 
-def step_activity(
-    name: str,
-) -> Callable[[Callable[[Owner, StepCall], StepResult]], Callable[[Owner, StepTask], StepResult]]:
-    """Register a method as the activity `name`, whose input is a `StepTask`."""
+def step_activity(method: Callable[[Owner, StepCall], StepResult]) -> Callable[[Owner, StepTask], StepResult]:
+    """Register a method as an activity whose input is a `StepTask`."""
 
-    def decorate(method: Callable[[Owner, StepCall], StepResult]) -> Callable[[Owner, StepTask], StepResult]:
-        def run(self: Owner, task: StepTask) -> StepResult:
-            if task.act.step.traits.destructive:
-                _require_recent_decision()
-            record = read_record(self._clients, task.cluster, fresh=task.act.step.traits.needs_bucket)
-            return method(self, StepCall(task.cluster, record, task.act, task.attempt_id))
+    def run(self: Owner, task: StepTask) -> StepResult:
+        if task.act.step.traits.destructive:
+            _require_recent_decision()
+        record = read_record(self._clients, task.cluster, fresh=task.act.step.traits.needs_bucket)
+        return method(self, StepCall(task.cluster, record, task.act, task.attempt_id))
 
-        run.__doc__ = method.__doc__
-        # Temporal would count an annotated `self` as an argument, and then ignore the argument types.
-        del run.__annotations__["self"]
-        return activity.defn(name=name, no_thread_cancel_exception=True)(run)
-
-    return decorate
+    run.__doc__ = method.__doc__
+    # Temporal would count an annotated `self` as an argument, and then ignore the argument types.
+    del run.__annotations__["self"]
+    return activity.defn(name=method.__name__, no_thread_cancel_exception=True)(run)
 
 
 def attempt_activity(
-    name: str,
-) -> Callable[[Callable[[Owner, StepCall], str | None]], Callable[[Owner, StepTask], StepResult]]:
+    method: Callable[[Owner, StepCall], str | None],
+) -> Callable[[Owner, StepTask], StepResult]:
     """Register a method as a step's activity, and convert its result or error to an `Attempt`."""
 
-    def decorate(method: Callable[[Owner, StepCall], str | None]) -> Callable[[Owner, StepTask], StepResult]:
-        def run(self: Owner, task: StepCall) -> StepResult:
-            return run_attempt(task, partial(method, self, task))
+    def run(self: Owner, task: StepCall) -> StepResult:
+        return run_attempt(task, partial(method, self, task))
 
-        return step_activity(name)(run)
-
-    return decorate
+    run.__name__ = method.__name__
+    return step_activity(run)
 
 
 def _require_recent_decision() -> None:

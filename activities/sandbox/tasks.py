@@ -2,10 +2,10 @@
 
 from pydantic import AwareDatetime, BaseModel, ConfigDict, Field
 
-from wdrip.models.apply.rehearsal import RehearsalRequest
 from wdrip.models.backup.index import BackupEntry
 from wdrip.models.backup.timeline import PointInTime
 from wdrip.models.base.text import Text
+from wdrip.models.change.rehearsal import RehearsalRequest
 from wdrip.models.cluster.record import ClusterKey, MachineRecord
 from wdrip.models.package import PackageEntry
 from wdrip.models.recovery.plan import Stage

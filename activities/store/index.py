@@ -110,7 +110,7 @@ class Owners:
             _store_record(bucket, record)
         return record.without_workers
 
-    @activity.defn(name="name_owner", no_thread_cancel_exception=True)
+    @activity.defn(no_thread_cancel_exception=True)
     def record_owner(self, task: OwnershipTask) -> None:
         """Record the owner of a cluster whose wdrip version recorded none. Without an owner, any installation
         could adopt the cluster without `--take-over`."""

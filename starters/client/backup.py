@@ -11,9 +11,9 @@ from starters.client.runs import Job, Run
 from starters.client.temporal import translate_rpc_errors
 from wdrip import names
 from wdrip.errors import InvalidInput
-from wdrip.models.apply.rehearsal import RehearsalReport, RehearsalRequest
 from wdrip.models.backup.index import BackupEntry
 from wdrip.models.backup.requests import MEMO_FIRST_BACKUP, BackupRequest, VerifyRequest, VerifyResult
+from wdrip.models.change.rehearsal import RehearsalReport, RehearsalRequest
 from wdrip.models.cluster.reference import NAMESPACE_HINT
 from wdrip.models.sandbox.drill import FullDrillRequest, FullDrillResult
 

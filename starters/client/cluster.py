@@ -33,10 +33,10 @@ from starters.client.temporal import retry_read, translate_application_error, tr
 from starters.client.updates import Update
 from starters.runtime.logging import log
 from wdrip import names
-from wdrip.clients.temporal.workflow_service import query_in_full
+from wdrip.clients.temporal.workflow_service import query_workflow
 from wdrip.errors import InvalidInput, PermanentError, WdripError
-from wdrip.models.apply.plan import ChangePlan, ChangeRequest
 from wdrip.models.base.stored import NotUnderstoodError
+from wdrip.models.change.plan import ChangePlan, ChangeRequest
 from wdrip.models.cluster.local_data import LocalData, LocalDataRequest, ReleaseRequest
 from wdrip.models.cluster.pause import PauseRequest, ResumeRequest
 from wdrip.models.cluster.progress import Progress
@@ -242,7 +242,7 @@ async def query_offer(client: Client, name: str) -> OfferResponse:
 async def query_progress(client: Client, name: str) -> Progress:
     """Return the operation's progress. Raises RPCError like `query_offer`."""
     workflow_id = names.cluster_workflow_id(name)
-    return await query_in_full(client, workflow_id, names.QUERY_PROGRESS, Progress, _QUERY_TIMEOUT)
+    return await query_workflow(client, workflow_id, names.QUERY_PROGRESS, Progress, _QUERY_TIMEOUT)
 
 
 async def query_record(client: Client, name: str) -> ClusterRecord:

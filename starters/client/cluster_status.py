@@ -19,7 +19,7 @@ from starters.client.management import connect_or_explain, describe_other_owner,
 from starters.client.session import list_records, open_bucket, require_record
 from starters.client.status_models import ClusterHealth, ClusterStatus
 from wdrip import names
-from wdrip.clients.temporal.workflow_service import Service, query_in_full, query_workflow
+from wdrip.clients.temporal.workflow_service import Service, query_workflow
 from wdrip.errors import PermanentError, WdripError
 from wdrip.models.api.conditions import Reason
 from wdrip.models.api.stored_objects import StoredObjects
@@ -206,7 +206,7 @@ async def _query_progress(client: Service, workflow_id: str) -> Progress:
     """Query the progress, and retry briefly until a reconcile pass has observed the latest change."""
     for pause in (0, 0.2, 0.5, 1, 1):
         await asyncio.sleep(pause)
-        progress = await query_in_full(client, workflow_id, names.QUERY_PROGRESS, Progress, _QUERY_TIMEOUT)
+        progress = await query_workflow(client, workflow_id, names.QUERY_PROGRESS, Progress, _QUERY_TIMEOUT)
         if progress.waiting_for or progress.condition != Reason.NOT_SEEN_YET:
             break
     return progress

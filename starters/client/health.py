@@ -18,8 +18,8 @@ from wdrip.models.api.conditions import NEEDS_USER, Reason
 from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.backup.index import BackupEntry, BackupIndex, Quality
 from wdrip.models.base.times import describe_duration
-from wdrip.models.change.change import ChangePhase, StageKind
-from wdrip.models.change.rotation import RotationPhase
+from wdrip.models.change_state.change import ChangePhase, StageKind
+from wdrip.models.change_state.rotation import RotationPhase
 from wdrip.models.cluster.digests import DesiredSpecs, runs_package
 from wdrip.models.cluster.progress import ChangeProgress, Progress, StepStatus, describe_wait
 from wdrip.models.cluster.record import ClusterRecord, Phase, Versions

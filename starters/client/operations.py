@@ -9,7 +9,7 @@ from starters.client.session import find_record
 from starters.client.temporal import connect_with_worker, translate_rpc_errors
 from starters.runtime.logging import log
 from wdrip import names
-from wdrip.clients.temporal.workflow_service import query_in_full
+from wdrip.clients.temporal.workflow_service import query_workflow
 from wdrip.errors import WdripError
 from wdrip.models.cluster.operation import Operation, Operations
 from wdrip.models.cluster.record import ClusterRecord, Phase
@@ -87,7 +87,7 @@ async def query_operations(config: WdripConfig, name: str) -> Operations:
     client = await connect_with_worker(config)
     expected = await find_expected_ref(config.provider(), name)
     with translate_rpc_errors(name):
-        answer = await query_in_full(
+        answer = await query_workflow(
             client, names.cluster_workflow_id(name), QUERY, Operations, _QUERY_TIMEOUT
         )
     require_same_cluster(name, expected, answer)

@@ -19,7 +19,7 @@ from wdrip.clients.alibaba import import_sdks
 from wdrip.clients.ecs import EcsClient
 from wdrip.errors import TemporaryError, WdripError
 from wdrip.infrastructure.template import BILLED_RESOURCES, stack_parameters, stack_template
-from wdrip.models.apply.plan import ChangePlan
+from wdrip.models.change.plan import ChangePlan
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.observation.cluster import MachineState

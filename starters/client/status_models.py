@@ -7,7 +7,7 @@ from pydantic import AwareDatetime, BaseModel, Field
 
 from wdrip.models.backup.index import Quality
 from wdrip.models.backup.timeline import Recording
-from wdrip.models.change.rotation import RotationPhase
+from wdrip.models.change_state.rotation import RotationPhase
 from wdrip.models.cluster.progress import ChangeProgress
 from wdrip.models.cluster.record import Phase, Versions
 from wdrip.models.reconcile.dependents import NameList

@@ -30,9 +30,9 @@ from starters.view.follow import follow
 from wdrip.clients.alibaba import import_sdks
 from wdrip.errors import InvalidInput, SeveralInvalid, WdripError
 from wdrip.models.api.conditions import Reason
-from wdrip.models.apply.plan import ChangePlan, ChangeRequest
-from wdrip.models.apply.rehearsal import RehearsalRequest
-from wdrip.models.change.change import StageKind
+from wdrip.models.change.plan import ChangePlan, ChangeRequest
+from wdrip.models.change.rehearsal import RehearsalRequest
+from wdrip.models.change_state.change import StageKind
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.cluster.reference import ClusterRef
 from wdrip.models.cluster.requests import StopRequest

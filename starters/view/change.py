@@ -9,9 +9,9 @@ from starters.view.documents import TABLES, format_document
 from starters.view.local_data import describe_loss
 from starters.view.rotation import describe_dependents
 from starters.view.tables import table
-from wdrip.models.apply.plan import ChangePlan, Effect
-from wdrip.models.apply.rehearsal import RehearsalReport
 from wdrip.models.base.escaping import escape_controls
+from wdrip.models.change.plan import ChangePlan, Effect
+from wdrip.models.change.rehearsal import RehearsalReport
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.planning.backup.versions import changes_format
 from wdrip.planning.change.price import HourlyPrice

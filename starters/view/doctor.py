@@ -7,7 +7,7 @@ from starters.client.doctor.checks import Report
 from starters.runtime.advice import add_context
 from starters.view.documents import TABLES, format_list
 from starters.view.tables import table
-from wdrip.models.change.findings import Finding, Status
+from wdrip.models.change_state.findings import Finding, Status
 
 _COUNTED = {
     Status.PASSED: "passed",

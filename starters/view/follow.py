@@ -36,7 +36,7 @@ from starters.view.progress import (
 from wdrip import names
 from wdrip.errors import PermanentError
 from wdrip.models.api.conditions import Reason
-from wdrip.models.change.change import ChangePhase
+from wdrip.models.change_state.change import ChangePhase
 from wdrip.models.cluster.progress import Progress, StepStatus
 from wdrip.models.cluster.record import Phase
 from wdrip.models.cluster.reference import ClusterRef

@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 from wdrip.models.base.times import describe_duration
-from wdrip.models.change.rotation import RotationPhase
+from wdrip.models.change_state.rotation import RotationPhase
 from wdrip.models.reconcile.dependents import Dependent, NameList
 
 if TYPE_CHECKING:

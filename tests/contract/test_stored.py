@@ -35,6 +35,11 @@ MOVED = {".mounted_claims.": ".local_data.", ".machines_with_data.": ".lost_volu
 DROPPED = (
     # It told a user's scale-down from others, which no longer decides anything.
     ".limit_changed",
+    # Without it, old machines with local data are held, as they were only after an automatic recovery.
+    ".retiring.automatic",
+    ".task.automatic",
+    # The next pass observes the cluster again.
+    ".looked.at",
 )
 """The fields that held nothing of the user's, and that nothing reads any more."""
 
@@ -88,13 +93,12 @@ def test_a_stored_document_opens_whole_and_is_written_back_whole(release, kind):
 
     model = current.MODELS[kind].model_validate_json(json.dumps(stored))
 
+    if kind == "state":
+        # A copy of the record has become its key.
+        assert model.unwritten.cluster.uid == stored["unwritten"].pop("record")["uid"]
     # Temporal's converter always uses aliases. The bucket's writers leave that to the model.
     written = model.model_dump_json(by_alias=True) if kind == "state" else model.model_dump_json()
     assert lost(stored, json.loads(written)) == []
-    if kind == "state":
-        # Only 0.3.0 reads this copy of the record. Later versions read the key, `unwritten.cluster`.
-        record = stored["unwritten"].pop("record")
-        assert known_content(model)["unwritten"]["cluster"]["uid"] == record["uid"]
     assert lost(stored, known_content(model)) == []
 
 
@@ -159,5 +163,9 @@ def test_this_code_can_be_recorded_and_writes_every_field_of_the_last_release(tm
     for file in release.rglob("*.json"):
         written = tmp_path / file.relative_to(release)
         missing = leaves(json.loads(file.read_text())).keys() - leaves(json.loads(written.read_text())).keys()
-        assert not {path for path in missing if not any(old in path for old in (*MOVED, *DROPPED))}, written
+        assert not {
+            path
+            for path in missing
+            if not any(old in path for old in (*MOVED, *DROPPED, ".unwritten.record."))
+        }, written
     assert len((tmp_path / KEY_FILE).read_text()) == len((release / KEY_FILE).read_text())

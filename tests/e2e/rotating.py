@@ -18,7 +18,7 @@ from tests.e2e.live_cluster import LiveCluster
 from tests.e2e.stack import BIN
 from tests.e2e.writer import tls_context
 from wdrip.clients.oss import Bucket
-from wdrip.models.change.change import Change, ChangePhase
+from wdrip.models.change_state.change import Change, ChangePhase
 from wdrip.models.cluster.record import ClusterRecord
 
 CHANGE_SECONDS = 900

@@ -24,7 +24,7 @@ from tests.e2e.writer import Writer
 from wdrip import names
 from wdrip.clients.alibaba import sdk_config
 from wdrip.clients.oss import Bucket
-from wdrip.models.change.change import ChangePhase
+from wdrip.models.change_state.change import ChangePhase
 
 pytestmark = [pytest.mark.machines, pytest.mark.long, pytest.mark.timeout(1800)]
 

@@ -25,8 +25,8 @@ from tests.wdrip.planning.recovery.plans import PLAN
 from tests.world.networks import config_with
 from wdrip import names
 from wdrip.errors import PermanentError
-from wdrip.models.change.change import StageKind
-from wdrip.models.change.template import Template, Transition
+from wdrip.models.change_state.change import StageKind
+from wdrip.models.change_state.template import Template, Transition
 from wdrip.models.cluster.record import ClusterRecord, MachineRecord, Phase, Versions
 from wdrip.models.recovery.plan import ENCRYPT_SECRETS, Difference
 from wdrip.nodes.kubeadm import init_config

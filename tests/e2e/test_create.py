@@ -138,7 +138,7 @@ def test_the_control_plane_and_proxy_run(stack: Stack, created: tuple[Path, str]
     assert any(name.startswith("kube-proxy") for name in phases())
 
 
-def look_at_addons(stack: Stack) -> AddonHealth:
+def check_addons(stack: Stack) -> AddonHealth:
     """Run the worker's own check of the cluster's add-ons."""
     clients = ConfiguredClients(stack.environment)
     found = Bucket(stack.provider).get(names.cluster_key(NAME))
@@ -153,7 +153,7 @@ def test_create_ended_when_a_name_resolved_through_a_service(stack: Stack, creat
     (master,) = cluster.masters()
     tried = cluster.succeed(master.instance_id, "cat /var/lib/wdrip/operations/try-services/log")
     assert "wdrip-services ok" in tried
-    assert look_at_addons(stack).ok
+    assert check_addons(stack).ok
 
 
 @pytest.mark.long
@@ -165,13 +165,13 @@ def test_a_kube_proxy_that_crashes_is_named_with_its_last_line(
     restart = ("-n", "kube-system", "delete", "pod", "-l", "k8s-app=kube-proxy")
     stack.kubectl_edit(created[0], f"s{mode.format('nonsense')}", *proxy)
     stack.kubectl(created[0], *restart)
-    stack.until(lambda: "last log line" in look_at_addons(stack).message, 120, "the crash to be named")
-    health = look_at_addons(stack)
+    stack.until(lambda: "last log line" in check_addons(stack).message, 120, "the crash to be named")
+    health = check_addons(stack)
     assert (health.ok, health.reason) == (False, "AddOnsNotReady")
     assert re.match(r"DaemonSet kube-proxy\b.* kube-proxy-\w+.*nonsense", health.message)
     stack.kubectl_edit(created[0], f"s{mode.format('ipvs')}", *proxy)
     stack.kubectl(created[0], *restart)
-    stack.until(lambda: look_at_addons(stack).ok, 120, "kube-proxy to run again")
+    stack.until(lambda: check_addons(stack).ok, 120, "kube-proxy to run again")
 
 
 def test_masterset_and_nodepool_can_be_read_with_kubectl(stack: Stack, created: tuple[Path, str]) -> None:

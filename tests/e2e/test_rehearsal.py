@@ -18,7 +18,7 @@ from tests.e2e.live_cluster import LiveCluster
 from tests.e2e.stack import Stack
 from tests.world.examples import with_version
 from wdrip.clients.oss import Bucket
-from wdrip.models.apply.rehearsal import RehearsalReport, RehearsalRequest
+from wdrip.models.change.rehearsal import RehearsalReport, RehearsalRequest
 from wdrip.package import NEWEST_VERSION
 
 pytestmark = [pytest.mark.machines, pytest.mark.long, pytest.mark.timeout(900)]

@@ -43,8 +43,8 @@ from tests.world.examples import with_version
 from wdrip import names
 from wdrip.clients.oss import Bucket
 from wdrip.errors import PermanentError
-from wdrip.models.change.change import StageKind
-from wdrip.models.change.rotation import RotationPhase
+from wdrip.models.change_state.change import StageKind
+from wdrip.models.change_state.rotation import RotationPhase
 from wdrip.package import NEWEST_VERSION
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.encryption import decrypt_object, load_key

@@ -29,7 +29,7 @@ from tests.e2e.rotating import (
 )
 from tests.e2e.serving import reach_by_name, serving_cluster
 from wdrip import names
-from wdrip.models.change.rotation import RotationPhase
+from wdrip.models.change_state.rotation import RotationPhase
 
 pytestmark = [pytest.mark.machines, pytest.mark.long, pytest.mark.timeout(1800)]
 

@@ -17,7 +17,7 @@ from tests.e2e.stack import Output, Stack
 from tests.e2e.writer import Writer
 from wdrip import names
 from wdrip.clients.oss import Bucket
-from wdrip.models.change.change import ChangePhase
+from wdrip.models.change_state.change import ChangePhase
 from wdrip.package import NEWEST_VERSION
 from wdrip.package.versions import companions
 

@@ -16,7 +16,7 @@ from tests.wdrip.nodes.backup_keys import give_keys
 from tests.wdrip.security.generations import bundle_when
 from wdrip import names
 from wdrip.models.backup.index import ProofOutcome
-from wdrip.models.change.rotation import Trust, with_trust
+from wdrip.models.change_state.rotation import Trust, with_trust
 from wdrip.security.encryption import encrypt_object, load_key
 from wdrip.store.timeline import TimelineStore
 

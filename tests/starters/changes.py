@@ -7,7 +7,7 @@ from tests.wdrip.planning.change.clusters import edit
 from tests.world.change_activities import OLD
 from tests.world.examples import NEW_IMAGE
 from wdrip import names
-from wdrip.models.change.template import Template
+from wdrip.models.change_state.template import Template
 
 Output = pytest.CaptureFixture[str]
 MODERN = {

@@ -18,8 +18,8 @@ from tests.starters.worker_clients import make_clients
 from tests.wdrip.security.generations import bundle_when
 from tests.world.change_activities import OLD
 from wdrip import names
-from wdrip.models.change.rotation import Rotation, RotationPhase, Trust
-from wdrip.models.change.way_back import Release, WayBack
+from wdrip.models.change_state.rotation import Rotation, RotationPhase, Trust
+from wdrip.models.change_state.way_back import Release, WayBack
 from wdrip.models.reconcile.memory import CertificateEnd
 from wdrip.planning.masters.certificates import describe_expiry
 from wdrip.security.encryption import encrypt_object, load_key

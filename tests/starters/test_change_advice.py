@@ -26,12 +26,12 @@ from tests.world.change_activities import NEW, OLD
 from tests.world.planes import plane
 from wdrip import names
 from wdrip.errors import InvalidInput
-from wdrip.models.apply.plan import ChangeRequest
-from wdrip.models.apply.rehearsal import RehearsalRequest
 from wdrip.models.backup.index import Quality
-from wdrip.models.change.change import ChangePhase, StageKind
-from wdrip.models.change.template import Template
-from wdrip.models.cluster.changes import finish_stage, stop_change
+from wdrip.models.change.plan import ChangeRequest
+from wdrip.models.change.rehearsal import RehearsalRequest
+from wdrip.models.change.transitions import finish_stage, stop_change
+from wdrip.models.change_state.change import ChangePhase, StageKind
+from wdrip.models.change_state.template import Template
 from wdrip.models.cluster.digests import master_digest, runs_package, worker_digest
 from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.change.preflight.scope import Scope

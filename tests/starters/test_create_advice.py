@@ -27,7 +27,7 @@ from tests.world.world import Fault
 from wdrip import names
 from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.api.node_pool import NodePoolSpec
-from wdrip.models.apply.plan import ChangeRequest, PlanTask
+from wdrip.models.change.plan import ChangeRequest, PlanTask
 from wdrip.models.cluster.record import Phase
 from wdrip.models.cluster.requests import CreateRequest
 from wdrip.planning.events.messages import describe_event

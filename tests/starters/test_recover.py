@@ -205,7 +205,7 @@ def test_yes_does_not_cover_an_older_backup_and_the_doubt_precedes_the_question(
         user.world.store[0] = entry(NEWEST, Quality.BAD, name=cluster)
     assert recover.main(["-n", cluster, "--yes"]) == 1
     assert f"`wdrip approve -n {cluster}`" in error_line(capsys)
-    assert "set_old_aside" not in user.world.calls
+    assert "stop_old_machines" not in user.world.calls
 
     answer(monkeypatch, "n\n")
     assert approve.main(["-n", cluster]) == 0

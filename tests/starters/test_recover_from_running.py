@@ -17,8 +17,8 @@ from wdrip.errors import InvalidInput
 from wdrip.models.backup.index import Quality
 from wdrip.models.backup.shared_resources import ObjectSample, SharedResources
 from wdrip.models.cluster.reference import ClusterRef
-from wdrip.models.config.cluster import Kubernetes
 from wdrip.models.config.manifests import Addons
+from wdrip.models.config.software import Kubernetes
 from wdrip.models.recovery.plan import RECOVERED_FROM, ApproveRequest, RecoveredSettings
 
 __all__ = ["cluster"]

@@ -22,7 +22,7 @@ from wdrip import names
 from wdrip.clients.kubernetes.objects.nodes import FIELD_MANAGER
 from wdrip.errors import InvalidInput, UnreachableError
 from wdrip.models.backup.index import Quality
-from wdrip.models.change.rotation import Rotation, RotationPhase, Trust
+from wdrip.models.change_state.rotation import Rotation, RotationPhase, Trust
 from wdrip.models.cluster.record import Phase
 from wdrip.models.objects.requests import RestoreRequest
 from wdrip.security.bundle import SecretsBundle

@@ -9,8 +9,8 @@ from starters.view.status import format_tree
 from tests.starters.statuses import NOW, facts, observed, record, status_of
 from tests.world.cluster import SimulatedCluster
 from wdrip.models.api.conditions import Reason
-from wdrip.models.change.change import REWRITE_SECRETS, UPDATE_CREDENTIALS, Change, ChangePhase
-from wdrip.models.change.rotation import Rotation, RotationPhase, Trust
+from wdrip.models.change_state.change import REWRITE_SECRETS, UPDATE_CREDENTIALS, Change, ChangePhase
+from wdrip.models.change_state.rotation import Rotation, RotationPhase, Trust
 from wdrip.models.events.alerts import Alerts
 from wdrip.models.observation.cluster import NodeState
 from wdrip.models.reconcile.decision import Settled

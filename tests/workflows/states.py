@@ -31,7 +31,7 @@ def state() -> ClusterState:
     found.progress = Progress(phase=Phase.RUNNING, steps=[Step(name="a", title="A")])
     reconcile = found.reconcile
     reconcile.attempts = [attempt(f"i-{number}") for number in range(12)]
-    reconcile.looked = ObservationSummary(at=NOW, api=Health.HEALTHY, quorum=True, replicas=3)
+    reconcile.looked = ObservationSummary(api=Health.HEALTHY, quorum=True, replicas=3)
     reconcile.scale = ScaleRequest(uid="u", provider="p", target=3)
     reconcile.backups = BackupHealth(ok=True, reason="BackupRecent", message="")
     reconcile.operations = [

@@ -20,7 +20,7 @@ from tests.world.world import World
 from wdrip import names
 from wdrip.models.api.conditions import Reason
 from wdrip.models.base.event_kind import EventKind
-from wdrip.models.change.change import ChangePhase
+from wdrip.models.change_state.change import ChangePhase
 from wdrip.models.cluster.progress import ChangeProgress, Progress
 from wdrip.models.cluster.record import Phase
 from wdrip.models.events.alerts import PATIENCE, Alerts

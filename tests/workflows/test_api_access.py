@@ -11,7 +11,7 @@ from tests.world.networks import IN_VPC, config_with
 from tests.world.stage import Stage
 from tests.world.world import Fault
 from wdrip.models.cluster.record import ClusterRecord, Phase
-from workflows.create.allow_list import ChangeAllowList
+from workflows.change.allow_list import ChangeAllowList
 
 OLD, NEW = ["203.0.113.0/24"], ["198.51.100.0/24"]
 

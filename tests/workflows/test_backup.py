@@ -106,7 +106,7 @@ async def test_the_first_backup_is_known_at_once(stage: Stage) -> None:
         ok=True, reason="BackupExpected", message="no backup was due yet"
     )
     await stage.start_running()
-    await stage.until_called("look_at_backups")
+    await stage.until_called("check_backups")
     await stage.until_idle()
     assert (await attributes(stage))[names.SEARCH_BACKUP] == "BackupExpected"
 

@@ -45,12 +45,12 @@ OTHER_ACTIVITIES = (
     "await_stack",
     "await_node_ready",
     "await_addons",
-    "define_objects",
+    "create_default_objects",
     "schedule_backups",
     "save_record",
 )
 ACTIVITIES_OF_A_CREATE = (*OTHER_ACTIVITIES, *OF_THE_FIRST_MASTER)
-PARALLEL = {"issue_secrets": "create_stack", "await_addons": "define_objects"}
+PARALLEL = {"issue_secrets": "create_stack", "await_addons": "create_default_objects"}
 """These run at the same time, so one cancellation reaches both."""
 ACTIVITY_ENDED = (EventType.EVENT_TYPE_ACTIVITY_TASK_COMPLETED, EventType.EVENT_TYPE_ACTIVITY_TASK_CANCELED)
 

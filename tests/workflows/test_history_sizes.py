@@ -15,7 +15,13 @@ from wdrip.models.cluster.record import ClusterRecord
 OF_A_CREATE_OR_DELETE = {
     *("claim_name", "issue_secrets", "create_stack", "await_stack", "start_first_master", "await_machine"),
     *("set_backends", "prepare_identity", "install_package", "hand_over_secrets", "start_first_etcd"),
-    *("init_control_plane", "configure_pod_network", "await_node_ready", "await_addons", "define_objects"),
+    *(
+        "init_control_plane",
+        "configure_pod_network",
+        "await_node_ready",
+        "await_addons",
+        "create_default_objects",
+    ),
     *("apply_addons", "apply_manifests", "note_proxy_mode"),
     *("probe_private_endpoint", "check_api_access", "set_allow_list"),
     *("collect_diagnostics", "save_record", "unschedule_backups", "remove_backups", "delete_machines"),

@@ -11,7 +11,7 @@ from wdrip.models.cluster.local_data import LocalData, LocalDataRequest, Release
 from wdrip.models.cluster.progress import StepStatus
 from wdrip.models.cluster.record import Phase
 from wdrip.models.cluster.requests import DeleteRequest
-from wdrip.models.observation.workload import NodeData
+from wdrip.models.reconcile.local_data import NodeData
 from workflows.cluster.workflow import Cluster
 
 

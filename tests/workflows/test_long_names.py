@@ -7,12 +7,13 @@ from uuid import UUID
 from tests.wdrip.planning.change.clusters import NOW, cluster, upgrade
 from tests.wdrip.planning.pools.observations import attempt
 from wdrip.models.base.text import truncate
-from wdrip.models.change.change import Change
-from wdrip.models.cluster.changes import begin_change
+from wdrip.models.change.transitions import begin_change
+from wdrip.models.change_state.change import Change
 from wdrip.models.observation.cluster import NodeState, RetiredMachine
-from wdrip.models.observation.workload import LocalVolume, NodeData
-from wdrip.models.reconcile.decision import Act, StepKind, Target, Wait
+from wdrip.models.reconcile.decision import Act, Target, Wait
+from wdrip.models.reconcile.local_data import LocalVolume, NodeData
 from wdrip.models.reconcile.memory import Outcome
+from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.workloads.consent import describe_deleted, describe_hold
 from workflows.cluster.changes import enforce_deadline
 from workflows.cluster.step_runner import _describe_step_failure, _make_note

@@ -75,7 +75,7 @@ async def test_a_cluster_that_an_earlier_version_made_gets_an_owner_once(stage: 
     await stage.until_idle()
     await assert_is_reconciled(stage)
     await stage.until_idle()
-    assert stage.world.calls.count("name_owner") == 1
+    assert stage.world.calls.count("record_owner") == 1
     assert stage.world.owners[record.uid].installation == stage.world.installation
 
 

@@ -633,11 +633,11 @@ async def test_backups_are_not_checked_in_every_pass(stage: Stage) -> None:
     await stage.start_running()
     await idle_rounds(stage, 2)
     assert stage.world.looks.count("observe") >= 3
-    assert stage.world.looks.count("look_at_backups") == 1
+    assert stage.world.looks.count("check_backups") == 1
 
 
 async def test_failed_backup_check_is_reported_and_blocks_nothing(stage: Stage) -> None:
-    stage.world.fail("look_at_backups", Fault.REFUSED)
+    stage.world.fail("check_backups", Fault.REFUSED)
     await stage.start_running()
     assert (await reported_backups(stage)).reason == "BackupsUnknown"
     await assert_is_reconciled(stage)

@@ -20,8 +20,8 @@ from tests.world.stage import Stage
 from tests.world.stocked import PACKAGE
 from tests.world.world import Fault
 from wdrip.clients.temporal.sandbox import close_sandbox, request_dump
-from wdrip.models.apply.rehearsal import RehearsalRequest
 from wdrip.models.backup.index import Quality
+from wdrip.models.change.rehearsal import RehearsalRequest
 from wdrip.models.cluster.record import Phase
 from wdrip.models.cluster.requests import StopRequest
 from wdrip.models.sandbox.drill import FullDrillRequest
@@ -85,7 +85,7 @@ async def _recovered(stage: Stage) -> list[str]:
     stage.world.store = [entry("20211002-1024", Quality.SOUND, name=stage.name)]
     await stage.recover()
     await stage.approve("20211002-1024")
-    await stage.until_called("forget_former")
+    await stage.until_called("delete_previous_secrets")
     await stage.delete()
     await stage.result()
     return [stage.name, f"{stage.name}/recover"]

@@ -28,7 +28,7 @@ from tests.world.existing import add_running_cluster
 from tests.world.stage import Stage
 from tests.world.world import Fault
 from wdrip.failures import BEHIND
-from wdrip.models.change.change import ChangePhase
+from wdrip.models.change_state.change import ChangePhase
 from wdrip.models.cluster.pause import PauseRequest
 from wdrip.models.cluster.record import ClusterRecord, Phase
 from wdrip.models.cluster.requests import Accepted, DeleteRequest
@@ -174,7 +174,7 @@ async def test_recovery_that_has_ended_is_neither_resumed_nor_rolled_back(databa
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("activity", ["save_record", "set_old_aside", "switch_endpoint", "write_sizes"])
+@pytest.mark.parametrize("activity", ["save_record", "stop_old_machines", "switch_endpoint", "write_sizes"])
 async def test_recovery_is_not_resumed_from_any_stage(database: Database, activity: str) -> None:
     await assert_recovery_is_not_resumed(database, activity)
 
@@ -242,7 +242,9 @@ async def test_change_that_only_the_bucket_knows_is_continued(database: Database
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("activity", ["claim_name", "create_stack", "init_control_plane", "define_objects"])
+@pytest.mark.parametrize(
+    "activity", ["claim_name", "create_stack", "init_control_plane", "create_default_objects"]
+)
 async def test_create_that_has_ended_is_neither_resumed_nor_rolled_back(
     database: Database, activity: str
 ) -> None:

@@ -84,7 +84,7 @@ def test_attempts_that_the_bucket_has_are_carried_for_a_few_minutes_only() -> No
     assert end is not None
 
     def passed(now: datetime, version: int | None) -> None:
-        looked = ObservationSummary(at=now, api=Health.HEALTHY, quorum=True)
+        looked = ObservationSummary(api=Health.HEALTHY, quorum=True)
         wait = Wait(message="a test")
         found = Pass(decision=wait, masters_settled=False, looked=looked, memory_version=version)
         state.remember_pass(PassTask(cluster=record([]).key), found, now)

@@ -4,7 +4,8 @@ import asyncio
 from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock
 
-from wdrip.models.reconcile.decision import Act, StepKind
+from wdrip.models.reconcile.decision import Act
+from wdrip.models.reconcile.step_kind import StepKind
 from workflows.cluster import step_runner
 
 

@@ -109,8 +109,8 @@ class SimulatedActivities(RecoveryActivities):
         return record.without_workers
 
     @activity.defn(no_thread_cancel_exception=True)
-    def name_owner(self, task: OwnershipTask) -> None:
-        with self._world.call("name_owner"):
+    def record_owner(self, task: OwnershipTask) -> None:
+        with self._world.call("record_owner"):
             if task.cluster.uid not in self._world.owners:
                 self._own(self._world.index[task.cluster.name], task.run)
 
@@ -268,10 +268,10 @@ class SimulatedActivities(RecoveryActivities):
             self._needs(task, "install_package", "hand_over_secrets")
 
     @activity.defn(no_thread_cancel_exception=True)
-    def init_control_plane(self, task: InitTask) -> str | None:
+    def init_control_plane(self, task: InitTask) -> None:
         with self._on(task, "init_control_plane"):
             self._needs(task, "start_first_etcd")
-        return None
+        return
 
     @activity.defn(no_thread_cancel_exception=True)
     def configure_pod_network(self, task: NodeTask) -> None:
@@ -312,8 +312,8 @@ class SimulatedActivities(RecoveryActivities):
             return [f"addons.manifests: {task.reference}: a note"]
 
     @activity.defn(no_thread_cancel_exception=True)
-    def define_objects(self, record: ClusterRecord) -> None:
-        with self._world.call("define_objects"):
+    def create_default_objects(self, record: ClusterRecord) -> None:
+        with self._world.call("create_default_objects"):
             self._world.objects.add(record.name)
             self._world.cluster.define()
 

@@ -77,8 +77,8 @@ class BackupActivities(SandboxActivities):
             self._world.backup_health = self._world.backup_health.model_copy(update={"due": None})
 
     @activity.defn(no_thread_cancel_exception=True)
-    def look_at_backups(self, cluster: ClusterKey) -> BackupHealth:
-        with self._world.look("look_at_backups"):
+    def check_backups(self, cluster: ClusterKey) -> BackupHealth:
+        with self._world.look("check_backups"):
             paused = cluster.name in self._world.paused
             policy, health = self._world.schedules.get(cluster.name), self._world.backup_health
             same = policy == self._world.index[cluster.name].config.backup

@@ -7,8 +7,8 @@ from temporalio import activity
 from tests.world.local_data import list_world_losses
 from tests.world.stocked import PACKAGE
 from tests.world.world import World
-from wdrip.models.apply.plan import ChangePlan, PlanTask
 from wdrip.models.backup.index import BackupIndex
+from wdrip.models.change.plan import ChangePlan, PlanTask
 from wdrip.models.package import PackageEntry
 from wdrip.models.reconcile.memory import Memory
 from wdrip.package.versions import companions

@@ -16,7 +16,7 @@ from wdrip import names
 from wdrip.models.api.node_pool import NodePoolSpec
 from wdrip.models.api.resources import MASTER_SET_CRD, NODE_POOL_CRD
 from wdrip.models.api.stored_objects import StoredObject, StoredObjects
-from wdrip.models.change.rotation import Trust
+from wdrip.models.change_state.rotation import Trust
 from wdrip.models.cluster.record import ClusterRecord, MachineRecord
 from wdrip.models.observation.cluster import (
     LEADER_LEASES,

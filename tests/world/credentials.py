@@ -2,7 +2,7 @@
 
 from enum import StrEnum
 
-from wdrip.models.change.rotation import FIRST_GENERATION, Trust
+from wdrip.models.change_state.rotation import FIRST_GENERATION, Trust
 
 FIRST_TRUST = Trust(serial=0, issuer=FIRST_GENERATION)
 

@@ -14,8 +14,8 @@ from wdrip import names
 from wdrip.errors import PermanentError
 from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.base.version import minor
-from wdrip.models.change.change import StageKind
-from wdrip.models.cluster.changes import record_for_action
+from wdrip.models.change.transitions import record_for_action
+from wdrip.models.change_state.change import StageKind
 from wdrip.models.cluster.digests import master_digest, tag_with_new_disk, untagged_specs, worker_tag
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.reconcile.decision import Act, Launch

@@ -7,7 +7,7 @@ from temporalio import activity
 from tests.world.world import World
 from wdrip.models.cluster.local_data import LocalData, MachinesTask
 from wdrip.models.observation.cluster import MachineState
-from wdrip.models.observation.workload import LocalVolume, NodeData
+from wdrip.models.reconcile.local_data import LocalVolume, NodeData
 from wdrip.planning.workloads.losses import list_losses, select_machines
 
 DATABASE = NodeData(volumes=(LocalVolume(name="pv-db", claim="shop/data-db-0", pods=("shop/db-0",)),))

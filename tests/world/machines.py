@@ -7,10 +7,10 @@ from functools import cached_property
 
 from tests.world.credentials import FIRST_TRUST, are_peers, can_connect
 from wdrip import names
-from wdrip.models.change.rotation import Trust
+from wdrip.models.change_state.rotation import Trust
 from wdrip.models.cluster.record import MachineRecord
 from wdrip.models.observation.cluster import MachineState, NodeState
-from wdrip.models.observation.workload import NodeData
+from wdrip.models.reconcile.local_data import NodeData
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.remediation import REMEDIATIONS

@@ -11,8 +11,9 @@ from tests.world.effects import Effects, attempts_of
 from tests.world.machines import NEWEST, Member
 from tests.world.planes import plane, record
 from wdrip.models.observation.cluster import ClusterObservation
-from wdrip.models.reconcile.decision import Act, QuorumLost, Settled, StepKind, Wait, first_of
+from wdrip.models.reconcile.decision import Act, QuorumLost, Settled, Wait, first_of
 from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
+from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.symptoms import refresh_memory
 from wdrip.planning.masters.scale import plan_masters
 from wdrip.planning.reconcile.decide import plan_healing

@@ -23,7 +23,7 @@ from wdrip.errors import QuorumBackError
 from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.backup.index import BackupIndex, Verification, VerificationKind
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord, MachineRecord
-from wdrip.models.config.cluster import Network
+from wdrip.models.config.network import Network
 from wdrip.models.observation.addon import AddonHealth
 from wdrip.models.reconcile.decision import Wait
 from wdrip.models.reconcile.memory import Memory
@@ -68,8 +68,8 @@ class RecoveryActivities(LastChangesActivities):
             )
 
     @activity.defn(no_thread_cancel_exception=True)
-    def judge_consent(self, task: PolicyApprovalTask) -> PolicyApproval:
-        with self._world.look("judge_consent"):
+    def check_auto_approval(self, task: PolicyApprovalTask) -> PolicyApproval:
+        with self._world.look("check_auto_approval"):
             policy, now = self._record(task.cluster).config.quorum_loss, datetime.now(UTC)
             last = task.last_automatic
             found = decide_auto_approval(policy, task.lost, task.since, task.plan, now, last_automatic=last)
@@ -118,14 +118,14 @@ class RecoveryActivities(LastChangesActivities):
             self._world.identity[task.cluster.name] = task.plan.source
 
     @activity.defn(no_thread_cancel_exception=True)
-    def put_identity_back(self, task: RecoverTask) -> None:
-        with self._world.call("put_identity_back"):
+    def roll_back_identity(self, task: RecoverTask) -> None:
+        with self._world.call("roll_back_identity"):
             self._world.secrets.discard(_staged(task))
             self._world.identity.pop(task.cluster.name, None)
 
     @activity.defn(no_thread_cancel_exception=True)
-    def forget_former(self, task: RetireTask) -> None:
-        with self._world.call("forget_former"):
+    def delete_previous_secrets(self, task: RetireTask) -> None:
+        with self._world.call("delete_previous_secrets"):
             self._world.secrets.discard(f"{task.cluster.name}/{task.attempt_id}")
 
     # --- the new master ---------------------------------------------------------------------------
@@ -139,8 +139,8 @@ class RecoveryActivities(LastChangesActivities):
             return host.record.model_copy(update={"role": names.ROLE_MASTER})
 
     @activity.defn(no_thread_cancel_exception=True)
-    def prove_backup(self, task: RecoverTask) -> Verification:
-        with self._world.call("prove_backup"):
+    def run_restore_test(self, task: RecoverTask) -> Verification:
+        with self._world.call("run_restore_test"):
             entry = task.backup
             ok = entry.date not in self._world.bad_backups
             verdict = Verification(
@@ -168,8 +168,8 @@ class RecoveryActivities(LastChangesActivities):
             self._must(not task.plan.in_place or not running, "the old masters rest before the new one acts")
 
     @activity.defn(no_thread_cancel_exception=True)
-    def clean_stale(self, task: RecoverTask) -> tuple[str, ...]:
-        with self._world.call("clean_stale"):
+    def remove_stale_nodes(self, task: RecoverTask) -> tuple[str, ...]:
+        with self._world.call("remove_stale_nodes"):
             return ()
 
     @activity.defn(no_thread_cancel_exception=True)
@@ -191,8 +191,8 @@ class RecoveryActivities(LastChangesActivities):
                     self._world.machines.pop(host.id, None)
 
     @activity.defn(no_thread_cancel_exception=True)
-    def look_again(self, task: RecoverTask) -> None:
-        with self._world.look("look_again"):
+    def confirm_quorum_lost(self, task: RecoverTask) -> None:
+        with self._world.look("confirm_quorum_lost"):
             self._require_loss(self._record(task.cluster))
 
     def _require_loss(self, record: ClusterRecord) -> None:
@@ -204,8 +204,8 @@ class RecoveryActivities(LastChangesActivities):
     # --- old machines and the switch --------------------------------------------------------------
 
     @activity.defn(no_thread_cancel_exception=True)
-    def set_old_aside(self, task: RecoverTask) -> tuple[str, ...]:
-        with self._world.call("set_old_aside"):
+    def stop_old_machines(self, task: RecoverTask) -> tuple[str, ...]:
+        with self._world.call("stop_old_machines"):
             if task.plan.only_while_lost and not self._hosts(names.ROLE_RETIRED):
                 self._require_loss(self._record(task.cluster))
             kept = {_built(task).instance_id}
@@ -219,8 +219,8 @@ class RecoveryActivities(LastChangesActivities):
             return tuple(item.id for item in old)
 
     @activity.defn(no_thread_cancel_exception=True)
-    def take_old_back(self, task: RecoverTask) -> None:
-        with self._world.call("take_old_back"):
+    def restart_old_machines(self, task: RecoverTask) -> None:
+        with self._world.call("restart_old_machines"):
             for host in self._hosts(names.ROLE_RETIRED):
                 role = self._former_roles[host.id]
                 host.role = role
@@ -287,8 +287,8 @@ class RecoveryActivities(LastChangesActivities):
             return ()
 
     @activity.defn(no_thread_cancel_exception=True)
-    def look_at_addons(self, task: AddonsTask) -> AddonHealth:
-        with self._world.look("look_at_addons"):
+    def check_addons(self, task: AddonsTask) -> AddonHealth:
+        with self._world.look("check_addons"):
             looks = self._world.addon_looks
             return looks.pop(0) if looks else self._world.addon_health
 
@@ -298,8 +298,8 @@ class RecoveryActivities(LastChangesActivities):
             return ()
 
     @activity.defn(no_thread_cancel_exception=True)
-    def renew_workers(self, task: RecoverTask) -> tuple[str, ...]:
-        with self._world.call("renew_workers"):
+    def restart_worker_services(self, task: RecoverTask) -> tuple[str, ...]:
+        with self._world.call("restart_worker_services"):
             return ()
 
     @activity.defn(no_thread_cancel_exception=True)

@@ -23,8 +23,8 @@ from tests.world.stocked import PACKAGE
 from wdrip import names
 from wdrip.clients.temporal import sandbox
 from wdrip.errors import InvalidInput, PermanentError
-from wdrip.models.apply.rehearsal import RehearsalReport, RehearsalRequest
 from wdrip.models.backup.requests import BackupRequest
+from wdrip.models.change.rehearsal import RehearsalReport, RehearsalRequest
 from wdrip.models.cluster.record import MachineRecord
 from wdrip.models.recovery.plan import Stage
 from wdrip.models.sandbox.drill import ObjectCounts

@@ -6,7 +6,8 @@ from typing import Any, Self
 
 from wdrip import names
 from wdrip.models.api.node_pool import PoolInfrastructure
-from wdrip.models.config.cluster import Disk, Iaas
+from wdrip.models.config.disk import Disk
+from wdrip.models.config.iaas import Iaas
 
 USE_PREFIX = "wdrip:"
 """A data disk's description is this prefix and its use, because the spec may change while the disk exists."""

@@ -2,9 +2,10 @@
 
 from typing import Any
 
-from wdrip.models.change.template import Transition
-from wdrip.models.config.cluster import ClusterConfig, Kubernetes
+from wdrip.models.change_state.template import Transition
+from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.component_arguments import ADMISSION_PLUGINS, Oidc
+from wdrip.models.config.software import Kubernetes
 from wdrip.models.config.spellings import wrap_certificates
 
 AUDIT_POLICY_FILE = "etc/kubernetes/audit/policy.json"

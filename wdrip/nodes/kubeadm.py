@@ -17,9 +17,9 @@ from wdrip.errors import InvalidInput
 from wdrip.models.api.node_pool import Taint
 from wdrip.models.base.cidrs import pod_addresses
 from wdrip.models.base.version import minor
-from wdrip.models.change.template import Transition
-from wdrip.models.config.cluster import Kubernetes
+from wdrip.models.change_state.template import Transition
 from wdrip.models.config.kubelet_arguments import find_disallowed_flags
+from wdrip.models.config.software import Kubernetes
 from wdrip.nodes.api_server import ISSUER, api_server_arguments, api_server_volumes, default_issuer
 from wdrip.nodes.secret_files import (
     DISCOVERY_FILE,

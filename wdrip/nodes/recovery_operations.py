@@ -6,7 +6,7 @@ scheduler. So nothing in the backup can refuse, change or delay the recovery's w
 
 from collections.abc import Sequence
 
-from wdrip.models.config.cluster import Network
+from wdrip.models.config.network import Network
 from wdrip.nodes.launcher import NodeOperation, render
 
 _PRIVATE_API = ("snapshotter", "reasons", "private-api")

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from wdrip.models.backup.index import BackupEntry
 from wdrip.models.base.version import minor
-from wdrip.models.change.template import Transition
+from wdrip.models.change_state.template import Transition
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.nodes.api_server import api_server_arguments, default_issuer
 from wdrip.nodes.backup_operations import backup_parameters, part_url_files, upload_parameters

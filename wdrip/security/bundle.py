@@ -12,7 +12,7 @@ from typing import Any, Self
 import yaml
 
 from wdrip.errors import PermanentError
-from wdrip.models.change.rotation import FIRST_GENERATION
+from wdrip.models.change_state.rotation import FIRST_GENERATION
 from wdrip.security import pki
 from wdrip.security.pki import KeyPair
 

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 
 from wdrip.errors import PermanentError
-from wdrip.models.change.rotation import Trust
+from wdrip.models.change_state.rotation import Trust
 from wdrip.security import pki
 from wdrip.security.access import new_token
 from wdrip.security.bundle import RetiredKeys, SecretsBundle

@@ -18,14 +18,10 @@ with workflow.unsafe.imports_passed_through():
     from wdrip import names
     from wdrip.failures import PERMANENT
     from wdrip.models.api.conditions import Reason
-    from wdrip.models.apply.plan import ChangePlan, ChangeRequest, PlanTask
-    from wdrip.models.apply.rehearsal import RehearsalRequest
     from wdrip.models.base.text import MAX_TEXT_LENGTH
-    from wdrip.models.change.change import Change, ChangePhase, ChangeStage, StageKind
-    from wdrip.models.change.findings import PreflightCheck
-    from wdrip.models.change.rotation import RotationAction
-    from wdrip.models.change.template import Template
-    from wdrip.models.cluster.changes import (
+    from wdrip.models.change.plan import ChangePlan, ChangeRequest, PlanTask
+    from wdrip.models.change.rehearsal import RehearsalRequest
+    from wdrip.models.change.transitions import (
         apply_step,
         begin_change,
         finish_stage,
@@ -33,18 +29,22 @@ with workflow.unsafe.imports_passed_through():
         record_for_action,
         stop_change,
     )
+    from wdrip.models.change_state.change import Change, ChangePhase, ChangeStage, StageKind
+    from wdrip.models.change_state.findings import PreflightCheck
+    from wdrip.models.change_state.rotation import RotationAction
+    from wdrip.models.change_state.template import Template
     from wdrip.models.cluster.record import ClusterRecord
     from wdrip.models.cluster.requests import Accepted, StopRequest
     from wdrip.models.reconcile.decision import Act, Decision, Wait
     from wdrip.models.reconcile.step_kind import StepKind
+from workflows.change.allow_list import ChangeAllowList
+from workflows.change.rehearsal import Rehearse
 from workflows.cluster import local_data, validators
 from workflows.cluster.managed import ManagedCluster, describe_requester
 from workflows.cluster.ownership import ensure_adopted
 from workflows.cluster.state import RECONCILE
 from workflows.common.failures import describe_failure, invalid_request, reject_if, unwrap
 from workflows.common.run_activity import run_activity, run_check, wait_for_completion
-from workflows.create.allow_list import ChangeAllowList
-from workflows.upgrade.rehearsal import Rehearse
 
 STALL_LIMIT = timedelta(hours=24)
 """A change stops after this long without progress. Whoever is on call has a day to remove the cause."""

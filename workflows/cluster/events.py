@@ -56,8 +56,6 @@ class EventPublisher:
 
     def start(self) -> None:
         """Start publishing in the background, beginning with what the previous run left queued."""
-        if not workflow.patched("events"):
-            return
         stream = self._stream
         if not stream.count:
             # Copy to the history the operations that an earlier version kept only in the workflow.

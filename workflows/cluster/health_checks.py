@@ -43,10 +43,7 @@ async def check_backups_during_change(cluster: ManagedCluster) -> None:
     """Check the backups between the steps of a change, during which the loop may not be idle for hours."""
     if cluster.record.stage_kind is None or cluster.state.record_unsaved or not _is_backup_check_due(cluster):
         return
-    # The first check and the later checks were introduced separately, so each has its own patch marker.
-    is_first = cluster.state.reconcile.backups_seen is None
-    if workflow.patched("backup-policy-during-change" if is_first else "backup-checks-during-change"):
-        await _check_backups(cluster)
+    await _check_backups(cluster)
 
 
 def on_new_backup(cluster: ManagedCluster) -> None:

@@ -13,7 +13,7 @@ with workflow.unsafe.imports_passed_through():
     from wdrip import names
     from wdrip.failures import BEHIND, PERMANENT, TAKEN_OVER
     from wdrip.models.api.conditions import NEEDS_USER, Reason
-    from wdrip.models.change.change import ChangePhase
+    from wdrip.models.change_state.change import ChangePhase
     from wdrip.models.cluster.operation import Operation
     from wdrip.models.cluster.progress import ChangeProgress
     from wdrip.models.cluster.record import ClusterRecord, Phase

@@ -20,7 +20,7 @@ with workflow.unsafe.imports_passed_through():
     from wdrip.models.base.event_kind import EventKind
     from wdrip.models.base.refusal import describe_failure as describe_refused
     from wdrip.models.base.refusal import find_refusal
-    from wdrip.models.change.change import Change, StageKind
+    from wdrip.models.change_state.change import Change, StageKind
     from wdrip.models.events.alerts import Problem
     from wdrip.models.reconcile.decision import Act, Decision, QuorumLost, Wait
     from wdrip.models.reconcile.step_kind import StepKind

@@ -16,11 +16,9 @@ from pydantic import (
     ConfigDict,
     Field,
     ModelWrapValidatorHandler,
-    SerializerFunctionWrapHandler,
     ValidationError,
     ValidatorFunctionWrapHandler,
     WrapValidator,
-    field_serializer,
     model_validator,
 )
 from temporalio.exceptions import ApplicationError
@@ -248,11 +246,6 @@ class ClusterState(BaseModel):
     """When it last did so."""
     unwritten: Annotated[SizesTask | None, BeforeValidator(_replace_record_with_key)] = None
     """Sizes that a recovery must still write. Until then, nothing acts on the restored objects."""
-
-    @field_serializer("unwritten", mode="wrap")
-    def _add_record(self, sizes: SizesTask | None, write: SerializerFunctionWrapHandler) -> Any:
-        """Add the cluster's record, which 0.3.0 needs after a rollback."""
-        return {**write(sizes), "record": self.record} if sizes else None
 
     def begin(self, operation: str, phase: Phase | None = None) -> None:
         """Begin an operation, and clear the previous result so that `wdrip watch` does not report it."""

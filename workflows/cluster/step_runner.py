@@ -124,9 +124,7 @@ class StepRunner:
             failure, notify = f"{PREEMPTED}{error}", False
         else:
             is_repeat = _repeats_failed_launch(attempts, state.attempts)
-            notify = not (is_repeat and workflow.patched("quiet-launch-retries"))
-            if _repeats_failed_join(attempts, state.operations) and workflow.patched("quiet-join-retries"):
-                notify = False
+            notify = not (is_repeat or _repeats_failed_join(attempts, state.operations))
             state.remember_attempts(attempts, workflow.now())
             state.last_step, state.repeated = step.key, state.repeated + 1
             state.quiet = 0

@@ -81,7 +81,9 @@ STEP_SPECS: Mapping[StepKind, StepSpec] = {
         MasterSteps.join_control_plane, "Start the control plane on {subject}", 20, _by_machine
     ),
     StepKind.CHECK_MASTER: StepSpec(MasterSteps.check_master, "Check the new master {subject}", 4),
-    StepKind.SET_BACKENDS: StepSpec(MasterSteps.set_backends, "Set the load balancer's backends: {subject}"),
+    StepKind.SET_BACKENDS: StepSpec(
+        MasterSteps.set_master_backends, "Set the load balancer's backends: {subject}"
+    ),
     StepKind.MOVE_LEADER: StepSpec(MasterSteps.move_leader, "Move etcd's leadership away from {subject}"),
     StepKind.DEFRAGMENT: StepSpec(MasterSteps.defragment, "Defragment the etcd member of {subject}", 30),
     StepKind.REMOVE_MEMBER: StepSpec(MasterSteps.remove_member, "Remove {subject} from etcd"),

@@ -13,7 +13,7 @@ from temporalio.workflow import ContinueAsNewVersioningBehavior
 
 with workflow.unsafe.imports_passed_through():
     from wdrip.models.api.conditions import Reason
-    from wdrip.models.apply.plan import ChangePlan, ChangeRequest
+    from wdrip.models.change.plan import ChangePlan, ChangeRequest
     from wdrip.models.cluster.local_data import LocalData, LocalDataRequest, ReleaseRequest
     from wdrip.models.cluster.operation import OperationReport, Operations
     from wdrip.models.cluster.pause import PauseRequest, ResumeRequest
@@ -278,29 +278,26 @@ class Cluster:
 
     @workflow.query(description="The latest operations on the cluster, oldest first")
     def operations(self) -> Operations:
-        """Return the operations without `by`, because the CLI of wdrip 0.3.0 rejects unknown fields."""
-        operations = [done.model_copy(update={"by": ""}) for done in self._state.reconcile.operations]
-        return Operations(operations=operations, **dict(self._cluster.ref))
-
-    @workflow.query(description="The same as `operations`, with who requested or approved each")
-    def full_operations(self) -> Operations:
         return Operations(operations=self._state.reconcile.operations, **dict(self._cluster.ref))
+
+    @workflow.query(description="The same as `operations`")
+    def full_operations(self) -> Operations:
+        return self.operations()
 
     @workflow.query(description="The steps of the current operation, and what it is waiting for")
     def progress(self) -> Progress:
-        """Return the progress without `pause` and `change`, which the CLI of wdrip 0.3.0 would reject."""
+        record = self._state.record
         progress = self._state.progress.model_copy(update=dict(self._cluster.ref))
+        progress.pause = record.pause if record else None
+        progress.change = ChangeProgress.recent(record.change if record else None, workflow.now())
         if self._delete.is_waiting or (self._recover.is_queued and not self._delete.is_queued):
             # The queued operation has not begun. Of the earlier steps, show only those that it waits for.
             progress.steps = [step for step in progress.steps if step.status is StepStatus.RUNNING]
         return progress
 
-    @workflow.query(description="The same as `progress`, with the pause and the stages of a change")
+    @workflow.query(description="The same as `progress`")
     def full_progress(self) -> Progress:
-        record = self._state.record
-        change = ChangeProgress.recent(record.change if record else None, workflow.now())
-        current_pause = record.pause if record else None
-        return self.progress().model_copy(update={"pause": current_pause, "change": change})
+        return self.progress()
 
     @workflow.query(description="The workflow's copy of the index entry; null until a create is accepted")
     def record(self) -> ClusterRecord | None:

@@ -24,8 +24,6 @@ async def record_operation(
     by: str = "",
 ) -> None:
     """Signal the cluster's workflow to record a finished operation. Only warns if there is no workflow."""
-    if not workflow.patched("record-operation"):
-        return
     operation = Operation(
         what=what,
         subject=subject,

@@ -206,8 +206,6 @@ class RestoreObjects:
 
     async def _check_workloads(self, stored: StoredPlan, applied: AppliedPlan) -> Readiness | None:
         """Return the readiness of the workloads; None if the check fails, which does not fail the restore."""
-        if not workflow.patched("check-restored-workloads"):
-            return None
         # Do not wait if an object was rejected: report it at once, as workloads may never become Ready.
         wait_seconds = 0 if applied.counts[Outcome.REFUSED] else self._request.wait_seconds
         self._run.show(waiting_for="the workloads to be " + ("Ready" if wait_seconds else "checked"))

@@ -240,9 +240,6 @@ async def _is_backup_bad(candidate: DumpRequest, error: ActivityError) -> bool:
     # The first detail of an InvalidInput error is the field that it blames.
     if cause.type != INVALID_INPUT or list(cause.details[:1]) != ["--backup"]:
         return False
-    if not workflow.patched("read-backup-quality"):
-        # Only for the histories of wdrip 0.4.0, which decided by the message.
-        return " is bad: " in cause.message
     summary = f"Check whether backup {candidate.date} is bad"
     return await run_check(ObjectSearches.is_backup_bad, candidate, summary, CHECK_DEADLINE)
 

@@ -25,7 +25,6 @@ with workflow.unsafe.imports_passed_through():
     from activities.recovery.workers import RecoveryWorkers
     from activities.tasks import AddonsTask, BackupTask, RecoverTask
     from wdrip.failures import PERMANENT, PermanentDetail
-    from wdrip.models.base.refusal import find_refusal
     from wdrip.models.recovery.plan import RecoveryPlan, Stage
     from wdrip.models.recovery.stages import TRAITS
 from workflows.common.failures import unwrap
@@ -335,8 +334,7 @@ def may_succeed_later(error: FailureError) -> bool:
     if cause.type != PERMANENT:
         return True
     if not cause.details:
-        # Only for the failures that wdrip 0.5.0 recorded, which have nothing but a message.
-        return find_refusal(cause.message) is not None
+        return False
     detail: PermanentDetail = cause.details[0]
     return detail["refused"]
 

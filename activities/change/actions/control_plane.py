@@ -17,7 +17,7 @@ from wdrip.clients.errors import extract_refusal
 from wdrip.clients.kubernetes.api import SYSTEM, ClusterApi
 from wdrip.clients.kubernetes.own_objects import OwnObjectsApi
 from wdrip.errors import PermanentError, WdripError
-from wdrip.models.cluster.changes import list_former_records
+from wdrip.models.change.transitions import list_former_records
 from wdrip.models.cluster.record import ClusterRecord, MachineRecord
 from wdrip.nodes.kubeadm import dump_yaml, shared_configurations
 from wdrip.nodes.repair_operations import KUBEADM_CONFIG, kubelet_config_map_name

@@ -14,7 +14,7 @@ from wdrip.clients.kubernetes.api import SYSTEM, ClusterApi
 from wdrip.clients.kubernetes.objects.fields import get_map
 from wdrip.clients.kubernetes.own_objects import OwnObjectsApi, is_ours
 from wdrip.errors import PermanentError
-from wdrip.models.change.rotation import RotationPhase
+from wdrip.models.change_state.rotation import RotationPhase
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.optional_addon import METRICS_SERVER, addons_of_packages
 from wdrip.planning.create.addons import DNS

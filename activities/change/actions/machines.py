@@ -22,7 +22,7 @@ from wdrip.clients.errors import CredentialsError, NotFoundError, ThrottledError
 from wdrip.errors import PermanentError, TemporaryError, WdripError
 from wdrip.infrastructure.template import stack_template
 from wdrip.models.base.text import abbreviate_list
-from wdrip.models.cluster.changes import list_former_records
+from wdrip.models.change.transitions import list_former_records
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import MachineState
 from wdrip.models.package import PackageEntry

@@ -23,7 +23,7 @@ from wdrip.clients.kubernetes.objects.nodes import node_capacity, node_state
 from wdrip.clients.kubernetes.own_objects import OwnObjectsApi
 from wdrip.errors import PermanentError, WdripError
 from wdrip.models.base.text import abbreviate_list
-from wdrip.models.change.change import StageKind
+from wdrip.models.change_state.change import StageKind
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.addon import AddonPod
 from wdrip.nodes.launcher import NodeOperation

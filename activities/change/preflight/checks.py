@@ -15,7 +15,7 @@ from wdrip.clients.kubernetes.objects.fields import get_list, get_map
 from wdrip.clients.kubernetes.objects.pods import budget_state
 from wdrip.errors import InvalidInput, PermanentError, TemporaryError
 from wdrip.models.base.text import abbreviate_list
-from wdrip.models.change.findings import Finding, Status
+from wdrip.models.change_state.findings import Finding, Status
 from wdrip.models.config.optional_addon import enabled_addons
 from wdrip.planning.change.preflight import apis, arguments, health, nodes, webhooks
 from wdrip.planning.change.preflight.arguments import Argument

@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives import hashes
 
 from wdrip.clients.kubernetes.objects.fields import Json, get_list, get_map, parse_selector
 from wdrip.clients.kubernetes.objects.pods import pod_state
-from wdrip.models.change.template import Transition
+from wdrip.models.change_state.template import Transition
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.observation.workload import PodState
 from wdrip.nodes.api_server import api_server_arguments

@@ -12,7 +12,7 @@ from wdrip.clients.kubernetes.objects.fields import Json, get_list, get_map
 from wdrip.errors import TemporaryError
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.base.version import minor
-from wdrip.models.change.findings import Finding, Status, failed_if
+from wdrip.models.change_state.findings import Finding, Status, failed_if
 from wdrip.models.observation.cluster import MachineState
 from wdrip.nodes.proxy_operations import parse_proxy_probe, probe_proxy_mode
 from wdrip.planning.change import proxy_objects

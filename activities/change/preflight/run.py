@@ -10,11 +10,11 @@ from activities.change.preflight.reads import Reads
 from activities.support.clients import Clients
 from activities.support.parallel import run_parallel
 from wdrip.errors import WdripError
-from wdrip.models.apply.plan import ChangePlan
 from wdrip.models.base.text import truncate_bytes
-from wdrip.models.change.change import ChangeStage
-from wdrip.models.change.findings import Finding, PreflightFinding, Severity, Status
-from wdrip.models.change.findings import PreflightCheck as Check
+from wdrip.models.change.plan import ChangePlan
+from wdrip.models.change_state.change import ChangeStage
+from wdrip.models.change_state.findings import Finding, PreflightFinding, Severity, Status
+from wdrip.models.change_state.findings import PreflightCheck as Check
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.planning.change.preflight.scope import Scope
 

@@ -15,7 +15,7 @@ from wdrip.clients.ecs import EcsClient
 from wdrip.errors import InvalidInput, WdripError
 from wdrip.models.api.node_pool import NodePoolSpec
 from wdrip.models.base.stored import NotUnderstoodError
-from wdrip.models.change.findings import Finding
+from wdrip.models.change_state.findings import Finding
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.provider import Provider
 from wdrip.planning.change.machines import list_pools

@@ -26,7 +26,7 @@ from wdrip.clients.temporal.connection import connect, installation
 from wdrip.clients.temporal.worker_deployment import describe_queue
 from wdrip.errors import InvalidInput, PermanentError, SeveralInvalid, UnreachableError, WdripError
 from wdrip.models.base.text import abbreviate_list
-from wdrip.models.change.findings import Finding, Status
+from wdrip.models.change_state.findings import Finding, Status
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.provider import WdripConfig
 from wdrip.planning.workloads.reservation import list_own_reservations

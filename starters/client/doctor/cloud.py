@@ -18,7 +18,7 @@ from wdrip.clients.oss import Bucket
 from wdrip.errors import InvalidInput, PermanentError, TemporaryError, WdripError
 from wdrip.infrastructure.template import UPDATED_TYPES, stack_parameters, stack_template
 from wdrip.models.base.text import abbreviate_list
-from wdrip.models.change.findings import Finding
+from wdrip.models.change_state.findings import Finding
 from wdrip.models.config.backup_policy import BackupPolicy, CopyTarget
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.provider import Provider

@@ -14,7 +14,7 @@ from http import HTTPStatus
 from pathlib import Path
 
 from wdrip.errors import InvalidInput, PermanentError
-from wdrip.models.change.findings import Finding
+from wdrip.models.change_state.findings import Finding
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.provider import Provider
 from wdrip.models.package import ARCHITECTURE

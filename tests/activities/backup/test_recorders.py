@@ -14,7 +14,7 @@ from tests.wdrip.nodes.conftest import bundle
 from wdrip import names
 from wdrip.clients.oss_forms import UploadForm
 from wdrip.models.backup.recorder import CredentialFacts, RecorderState, recorder_key
-from wdrip.models.change.template import Transition
+from wdrip.models.change_state.template import Transition
 from wdrip.models.cluster.record import MachineRecord
 from wdrip.models.reconcile.memory import KnownMachine
 from wdrip.models.reconcile.stored_memory import StoredMemory

@@ -12,7 +12,7 @@ from tests.recorded import RecordedCluster
 from tests.wdrip.backup_entries import NO_TIERS
 from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.backup.index import BackupPurpose
-from wdrip.models.change.change import Change, ChangeStage, StageKind
+from wdrip.models.change_state.change import Change, ChangeStage, StageKind
 from wdrip.models.config.backup_policy import BackupPolicy, CopyTarget
 from wdrip.store.backups import BackupStore
 from wdrip.store.policy_change import warn_of_policy

@@ -19,7 +19,7 @@ from tests.recorded import RecordedCluster, TimedBucket
 from tests.wdrip.security.generations import bundle_when
 from wdrip import names
 from wdrip.errors import TemporaryError
-from wdrip.models.change.rotation import Trust, with_trust
+from wdrip.models.change_state.rotation import Trust, with_trust
 from wdrip.security.encryption import encrypt_object, load_key
 from wdrip.security.snapshot_cipher import decrypt_bytes, encrypt
 from wdrip.store.delta_maintenance import copy_deltas, record_hashes

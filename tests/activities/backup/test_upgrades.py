@@ -15,7 +15,7 @@ from tests.wdrip.planning.change.upgrades import AFTER, BEFORE, NEW_MASTER, OLD_
 from wdrip import names
 from wdrip.errors import PermanentError
 from wdrip.models.backup.index import Quality
-from wdrip.models.change.change import StageKind
+from wdrip.models.change_state.change import StageKind
 
 
 @pytest.fixture

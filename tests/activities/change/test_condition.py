@@ -5,8 +5,8 @@ from functools import partial
 
 from activities.reconcile.status import StatusTask, digest, write_status
 from tests.activities.observation.observed_cluster import cloud, observe_once, record
-from wdrip.models.change.change import Change, ChangeStage, StageKind
-from wdrip.models.cluster.changes import begin_change, finish_stage
+from wdrip.models.change.transitions import begin_change, finish_stage
+from wdrip.models.change_state.change import Change, ChangeStage, StageKind
 from wdrip.models.reconcile.decision import Settled
 from wdrip.models.reconcile.memory import Memory
 

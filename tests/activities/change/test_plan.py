@@ -19,7 +19,7 @@ from wdrip import names
 from wdrip.clients.ecs import Image
 from wdrip.errors import InvalidInput
 from wdrip.models.api.stored_objects import StoredObjects
-from wdrip.models.apply.plan import ChangePlan, ChangeRequest, PlanTask
+from wdrip.models.change.plan import ChangePlan, ChangeRequest, PlanTask
 from wdrip.models.cluster.local_data import LocalData
 from wdrip.models.package import PackageIndex
 from wdrip.models.reconcile.members import EtcdMember

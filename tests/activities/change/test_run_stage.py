@@ -6,9 +6,9 @@ from activities.change import steps
 from tests.activities.step_helpers import cloud, indexed, record, task
 from tests.wdrip.planning.change.clusters import NOW, V37
 from wdrip.errors import OutdatedError, PermanentError
-from wdrip.models.change.change import Change, ChangeStage, StageKind
-from wdrip.models.change.template import Template
-from wdrip.models.cluster.changes import begin_change
+from wdrip.models.change.transitions import begin_change
+from wdrip.models.change_state.change import Change, ChangeStage, StageKind
+from wdrip.models.change_state.template import Template
 from wdrip.models.reconcile.memory import Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 

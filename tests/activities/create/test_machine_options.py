@@ -16,7 +16,7 @@ from tests.world.networks import IN_VPC, config_with
 from wdrip import names
 from wdrip.clients.credentials.policy import least_policy, with_optional_actions
 from wdrip.errors import InvalidInput, PermanentError
-from wdrip.models.change.template import Template
+from wdrip.models.change_state.template import Template
 from wdrip.planning.change.differences import with_value
 
 DISK = {

@@ -22,7 +22,7 @@ from tests.wdrip.nodes.conftest import sandbox
 from tests.world.cloud import answer
 from wdrip import names
 from wdrip.errors import InvalidInput, SetupFailedError
-from wdrip.models.apply.plan import ChangeRequest, PlanTask
+from wdrip.models.change.plan import ChangeRequest, PlanTask
 from wdrip.models.config.node_setup import NodeSetup
 from wdrip.models.reconcile.decision import Launch
 from wdrip.models.reconcile.memory import Outcome

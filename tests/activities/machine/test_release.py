@@ -16,8 +16,8 @@ from tests.world.local_data import DATABASE
 from wdrip import names
 from wdrip.errors import InvalidInput
 from wdrip.models.api.stored_objects import StoredObjects
-from wdrip.models.apply.plan import ChangePlan
-from wdrip.models.change.change import StageKind
+from wdrip.models.change.plan import ChangePlan
+from wdrip.models.change_state.change import StageKind
 from wdrip.models.cluster.digests import master_digest
 from wdrip.models.cluster.local_data import MAX_NAMED_MACHINES, LocalData, MachinesTask
 from wdrip.models.reconcile.memory import Memory

@@ -13,9 +13,9 @@ from tests.activities.step_helpers import cloud, indexed, masters, record, repor
 from tests.world.stocked import minor_package
 from wdrip import names
 from wdrip.clients.ecs import Image
-from wdrip.models.change.change import Change, ChangeStage, StageKind
-from wdrip.models.change.template import Template
-from wdrip.models.cluster.changes import begin_change
+from wdrip.models.change.transitions import begin_change
+from wdrip.models.change_state.change import Change, ChangeStage, StageKind
+from wdrip.models.change_state.template import Template
 from wdrip.models.cluster.digests import master_digest
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.reconcile.memory import Outcome

@@ -287,7 +287,7 @@ def test_backends_can_be_set_back_to_an_earlier_list(
     steps = MasterSteps(cloud.clients())
     for attempt_id, ids in (("a", ("i-1",)), ("b", ("i-1", "i-2")), ("c", ("i-1",)), ("d", ("i-1",))):
         step = task(record, StepKind.SET_BACKENDS, attempt_id, instance_ids=ids)
-        assert run(steps.set_backends, step).attempts[0].outcome is Outcome.DONE
+        assert run(steps.set_master_backends, step).attempts[0].outcome is Outcome.DONE
     assert len(set(tokens)) == 4
     assert cloud.stacks.parameters["stack-1"]["MasterInstanceIds"] == "i-1"
 
@@ -299,7 +299,10 @@ def test_coredns_is_spread_when_there_is_a_second_master(
     cloud.api.system["deployments"] = {"coredns": addon_item("coredns", 2)}
     cloud.api.system_pods = [addon_pod_item(name, "coredns") for name in ("a", "b")]
     cloud.api.node_items = {name: node_item(name) for name in ("n1", "n2")}
-    run(MasterSteps(cloud.clients()).set_backends, task(record, StepKind.SET_BACKENDS, instance_ids=ids))
+    run(
+        MasterSteps(cloud.clients()).set_master_backends,
+        task(record, StepKind.SET_BACKENDS, instance_ids=ids),
+    )
     assert [change for change in cloud.api.changes if change[0] == "evict"] == moved
 
 

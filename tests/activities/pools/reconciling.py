@@ -17,7 +17,7 @@ from tests.activities.scripted import ScriptedCloud, node_item, pod_item, pool_i
 from wdrip import names
 from wdrip.errors import PermanentError
 from wdrip.models.api.node_pool import NodePoolStatus
-from wdrip.models.change.change import RolloutStatus
+from wdrip.models.change_state.change import RolloutStatus
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import Observed
 from wdrip.models.observation.workload import SAFE_TO_EVICT

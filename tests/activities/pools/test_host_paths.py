@@ -12,8 +12,9 @@ from tests.activities.pools.hosting import EDIT
 from tests.activities.scripted import pod_item
 from wdrip.errors import PermanentError
 from wdrip.models.api.conditions import Reason
-from wdrip.models.observation.workload import NodeData
-from wdrip.models.reconcile.decision import Settled, StepKind
+from wdrip.models.reconcile.decision import Settled
+from wdrip.models.reconcile.local_data import NodeData
+from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.models.reconcile.stored_memory import StoredMemory
 from wdrip.models.reconcile.system_events import SystemEvent, SystemEvents
 from wdrip.planning.facts.topology import instance_of

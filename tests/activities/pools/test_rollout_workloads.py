@@ -8,7 +8,8 @@ from wdrip import names
 from wdrip.clients.ecs import InstanceType
 from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.workload import EXCLUDE_FROM_LOAD_BALANCERS, HOSTNAME, SAFE_TO_EVICT, ZONE
-from wdrip.models.reconcile.decision import Settled, StepKind
+from wdrip.models.reconcile.decision import Settled
+from wdrip.models.reconcile.step_kind import StepKind
 
 NO_SURGE = {"maxSurge": 0, "maxUnavailable": 1}
 STRATEGIES = [{}, NO_SURGE, {"maxSurge": 3}, {"maxSurge": 1, "maxUnavailable": 2}]

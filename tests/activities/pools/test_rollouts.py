@@ -15,9 +15,9 @@ from wdrip.errors import PermanentError
 from wdrip.models.api.conditions import Reason
 from wdrip.models.api.node_pool import DrainPolicy
 from wdrip.models.api.stored_objects import StoredObject
-from wdrip.models.change.change import Change, ChangePhase, ChangeStage, StageKind
-from wdrip.models.change.template import Template
-from wdrip.models.cluster.changes import begin_change
+from wdrip.models.change.transitions import begin_change
+from wdrip.models.change_state.change import Change, ChangePhase, ChangeStage, StageKind
+from wdrip.models.change_state.template import Template
 from wdrip.models.reconcile.decision import Settled
 from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.facts.known_machines import retain_workers

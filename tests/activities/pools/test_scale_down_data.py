@@ -9,7 +9,8 @@ from wdrip.errors import PermanentError
 from wdrip.models.api.conditions import Reason
 from wdrip.models.api.node_pool import PoolPhase
 from wdrip.models.observation.workload import HOSTNAME
-from wdrip.models.reconcile.decision import Settled, StepKind
+from wdrip.models.reconcile.decision import Settled
+from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.topology import instance_of
 from wdrip.planning.pools.machines import MAX_HELD
 from wdrip.planning.pools.shrink import list_held

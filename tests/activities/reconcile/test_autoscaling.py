@@ -13,7 +13,8 @@ from tests.activities.reconcile.watches import WatchEndedError, stop_after
 from tests.activities.scripted import node_item, pod_item, pool_item
 from tests.activities.step_helpers import tags
 from wdrip import names
-from wdrip.models.reconcile.decision import Act, StepKind, Target
+from wdrip.models.reconcile.decision import Act, Target
+from wdrip.models.reconcile.step_kind import StepKind
 
 # ruff: noqa: F811 - the imported fixtures are arguments
 

@@ -7,7 +7,7 @@ from tests.activities.indexed import add_to_index
 from tests.activities.recovery.recoveries import ATTEMPT, NEWEST, Recovery, secrets_of
 from wdrip import names
 from wdrip.models.cluster.record import ClusterRecord
-from wdrip.models.config.cluster import Kubernetes
+from wdrip.models.config.software import Kubernetes
 from wdrip.models.recovery.plan import RecoveryPlan
 from wdrip.security.bundle import SecretsBundle
 

@@ -14,8 +14,8 @@ from tests.wdrip.backup_entries import moment
 from tests.wdrip.security.generations import bundle_when
 from wdrip import names
 from wdrip.errors import PermanentError
-from wdrip.models.change.change import StageKind
-from wdrip.models.change.rotation import Rotation, RotationPhase, Trust
+from wdrip.models.change_state.change import StageKind
+from wdrip.models.change_state.rotation import Rotation, RotationPhase, Trust
 from wdrip.models.recovery.plan import MAY_TRUST_RETIRED
 
 OWN = names.secrets_key("c1")

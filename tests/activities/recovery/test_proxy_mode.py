@@ -8,8 +8,8 @@ from tests.activities.recovery.offers import make_offer
 from tests.activities.recovery.recoveries import NEWEST, OLD
 from tests.wdrip.planning.change.clusters import NOW, apply, carry_out, cluster
 from tests.wdrip.planning.change.upgrades import versions_of
-from wdrip.models.change.change import Change, StageKind
-from wdrip.models.cluster.changes import begin_change, finish_stage
+from wdrip.models.change.transitions import begin_change, finish_stage
+from wdrip.models.change_state.change import Change, StageKind
 
 BEFORE = cluster()
 _PLAN = apply(BEFORE, {"network.mode": "nftables"})

@@ -26,9 +26,9 @@ from tests.wdrip.planning.change.upgrades import (
 from wdrip import names
 from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.backup.index import BackupIndex
-from wdrip.models.change.change import Change, StageKind
-from wdrip.models.change.template import Transition
-from wdrip.models.cluster.changes import finish_stage, stop_change
+from wdrip.models.change.transitions import finish_stage, stop_change
+from wdrip.models.change_state.change import Change, StageKind
+from wdrip.models.change_state.template import Transition
 from wdrip.models.cluster.digests import master_digest
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.planning.backup.versions import record_of_master

@@ -19,7 +19,7 @@ from tests.wdrip.security.generations import bundle_when
 from wdrip import names
 from wdrip.clients.kubernetes.objects.tokens import read_ca_before, token_key_id
 from wdrip.errors import InvalidInput, TemporaryError
-from wdrip.models.change.rotation import Rotation, RotationAction, RotationPhase, Trust
+from wdrip.models.change_state.rotation import Rotation, RotationAction, RotationPhase, Trust
 from wdrip.models.reconcile.dependents import NameList
 from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.change.plan import with_plan_digest

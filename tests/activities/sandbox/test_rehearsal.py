@@ -17,8 +17,8 @@ from tests.wdrip.backup_entries import entry
 from tests.world.examples import CONFIG, with_version
 from tests.world.stocked import PACKAGE
 from wdrip.errors import InvalidInput
-from wdrip.models.apply.rehearsal import RehearsalRequest
-from wdrip.models.change.template import Template
+from wdrip.models.change.rehearsal import RehearsalRequest
+from wdrip.models.change_state.template import Template
 from wdrip.models.cluster.record import MachineRecord
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.nodes.change_operations import INVENTORY_PAGE

@@ -22,5 +22,8 @@ SCENARIOS: dict[tuple[str, str], tuple[int, list[str]]] = {
 }
 
 MENTIONS: dict[tuple[str, str], tuple[int, str]] = {
-    ("wdrip/models/change/rotation.py", "wdrip certificates"): (1, "builds the command; each caller counts"),
+    ("wdrip/models/change_state/rotation.py", "wdrip certificates"): (
+        1,
+        "builds the command; each caller counts",
+    ),
 }

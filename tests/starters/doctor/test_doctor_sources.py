@@ -10,7 +10,7 @@ from starters.client.doctor import sources
 from tests.credential_server import loopback_only
 from tests.source_server import serving_sources
 from tests.world.examples import example_config
-from wdrip.models.change.findings import Status
+from wdrip.models.change_state.findings import Status
 from wdrip.package import NEWEST_VERSION
 from wdrip.package.transfer import open_url
 

@@ -11,9 +11,9 @@ from starters.view.status import format_tree
 from tests.starters.statuses import NOW, facts, machine, observed, record, status_of
 from tests.wdrip.planning.change.clusters import V37, cluster
 from wdrip.models.api.conditions import Reason
-from wdrip.models.change.change import Change, ChangePhase, ChangeStage, StageKind
-from wdrip.models.change.template import Template
-from wdrip.models.cluster.changes import begin_change
+from wdrip.models.change.transitions import begin_change
+from wdrip.models.change_state.change import Change, ChangePhase, ChangeStage, StageKind
+from wdrip.models.change_state.template import Template
 from wdrip.models.cluster.digests import master_digest
 from wdrip.models.cluster.progress import ChangeProgress, Progress, Step, StepStatus
 from wdrip.models.cluster.record import Phase

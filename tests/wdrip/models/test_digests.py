@@ -7,10 +7,10 @@ import pytest
 from tests.world import planes
 from tests.world.stocked import minor_package
 from wdrip.models.api.node_pool import NodePoolSpec
-from wdrip.models.change.change import Change, ChangeStage, StageKind
-from wdrip.models.change.template import Template, Transition
+from wdrip.models.change.transitions import begin_change
+from wdrip.models.change_state.change import Change, ChangeStage, StageKind
+from wdrip.models.change_state.template import Template, Transition
 from wdrip.models.cluster import digests
-from wdrip.models.cluster.changes import begin_change
 from wdrip.models.cluster.digests import DesiredSpecs, master_digest, worker_digest, worker_tag
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.cluster import ClusterConfig

@@ -16,7 +16,7 @@ from tests.wdrip.nodes.kubeadm_fields import (
 )
 from wdrip.errors import InvalidInput
 from wdrip.models.api.node_pool import Taint
-from wdrip.models.config.cluster import Kubernetes
+from wdrip.models.config.software import Kubernetes
 from wdrip.nodes.kubeadm import (
     JoinInput,
     KubeadmInput,

@@ -7,7 +7,7 @@ import yaml
 
 from tests.wdrip.nodes.installed_package import OLD, TODAY, install
 from wdrip.models.api.node_pool import NodePoolSpec
-from wdrip.models.config.cluster import Kubernetes
+from wdrip.models.config.software import Kubernetes
 from wdrip.nodes import operations
 from wdrip.nodes.reservation import render_reservation
 from wdrip.planning.workloads.reservation import compute_reserved, list_own_reservations

@@ -2,7 +2,8 @@
 
 from tests.world.machines import Host
 from tests.world.planned import PlannedCluster
-from wdrip.models.reconcile.decision import Settled, StepKind, Wait
+from wdrip.models.reconcile.decision import Settled, Wait
+from wdrip.models.reconcile.step_kind import StepKind
 
 ORDER = [StepKind.RESTART_SERVICES, StepKind.REBOOT, StepKind.REPLACE_SYSTEM_DISK, StepKind.DELETE_MACHINE]
 """The order of remediations."""

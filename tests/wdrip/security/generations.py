@@ -2,7 +2,7 @@
 
 from functools import cache
 
-from wdrip.models.change.rotation import Trust
+from wdrip.models.change_state.rotation import Trust
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.generations import follow_trust
 

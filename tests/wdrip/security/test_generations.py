@@ -9,7 +9,7 @@ import yaml
 
 from tests.wdrip.security.generations import NEIGHBOURS, bundle_when
 from wdrip.errors import PermanentError
-from wdrip.models.change.rotation import Trust
+from wdrip.models.change_state.rotation import Trust
 from wdrip.security import pki
 from wdrip.security.bundle import RetiredKeys, SecretsBundle
 from wdrip.security.generations import (

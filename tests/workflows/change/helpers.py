@@ -4,9 +4,9 @@ from tests.workflows.recovery.helpers import prepare, start
 from tests.world.change_activities import OLD
 from tests.world.examples import CONFIG, with_version
 from tests.world.stage import Stage
-from wdrip.models.apply.plan import ChangePlan, ChangeRequest
-from wdrip.models.change.change import Change
-from wdrip.models.change.template import Template
+from wdrip.models.change.plan import ChangePlan, ChangeRequest
+from wdrip.models.change_state.change import Change
+from wdrip.models.change_state.template import Template
 from wdrip.models.cluster.digests import DesiredSpecs
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.cluster.requests import Accepted

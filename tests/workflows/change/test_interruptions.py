@@ -20,7 +20,7 @@ from tests.world.fast import connect
 from tests.world.stage import Stage
 from tests.world.world import Fault
 from wdrip.models.api.conditions import Reason
-from wdrip.models.change.change import ChangePhase, StageKind
+from wdrip.models.change_state.change import ChangePhase, StageKind
 from wdrip.models.cluster.digests import master_digest
 from wdrip.models.cluster.requests import StopRequest
 from workflows.cluster.workflow import Cluster

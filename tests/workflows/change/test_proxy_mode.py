@@ -7,7 +7,7 @@ from tests.workflows.recovery.helpers import until_condition
 from tests.world.stage import Stage
 from tests.world.world import Fault
 from wdrip.models.api.conditions import Reason
-from wdrip.models.change.change import ChangePhase
+from wdrip.models.change_state.change import ChangePhase
 from wdrip.models.cluster.requests import StopRequest
 from wdrip.planning.change.differences import with_value
 from workflows.cluster.workflow import Cluster

@@ -13,9 +13,9 @@ from tests.world.stage import Stage
 from tests.world.stocked import PACKAGE
 from tests.world.world import Fault
 from wdrip import names
-from wdrip.models.apply.rehearsal import RehearsalRequest
 from wdrip.models.backup.requests import BackupRequest
-from workflows.upgrade.rehearsal import Rehearse
+from wdrip.models.change.rehearsal import RehearsalRequest
+from workflows.change.rehearsal import Rehearse
 
 
 def reference(stage: Stage) -> dict:

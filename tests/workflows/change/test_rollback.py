@@ -18,8 +18,8 @@ from tests.world.change_activities import NEW, OLD
 from tests.world.stage import Stage
 from tests.world.world import Fault
 from wdrip.models.api.conditions import Reason
-from wdrip.models.change.change import ChangePhase, ChangeStage, StageKind
-from wdrip.models.change.template import Template
+from wdrip.models.change_state.change import ChangePhase, ChangeStage, StageKind
+from wdrip.models.change_state.template import Template
 from wdrip.models.cluster.record import Phase
 from wdrip.models.recovery.plan import RecoveredSettings, RecoverRequest
 

@@ -6,8 +6,8 @@ from tests.world.credentials import accepted
 from tests.world.stage import Stage
 from tests.world.world import Fault
 from wdrip.models.api.conditions import Reason
-from wdrip.models.change.change import ChangePhase
-from wdrip.models.change.rotation import RotationPhase
+from wdrip.models.change_state.change import ChangePhase
+from wdrip.models.change_state.rotation import RotationPhase
 from wdrip.models.cluster.progress import StepStatus
 
 

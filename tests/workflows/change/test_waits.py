@@ -13,8 +13,8 @@ from tests.world.stage import Stage
 from tests.world.world import Fault
 from wdrip.errors import RecordGoneError
 from wdrip.models.api.conditions import Reason
-from wdrip.models.change.change import Change, ChangePhase, ChangeStage, StageKind
-from wdrip.models.cluster.changes import begin_change, stop_change
+from wdrip.models.change.transitions import begin_change, stop_change
+from wdrip.models.change_state.change import Change, ChangePhase, ChangeStage, StageKind
 from workflows.cluster.changes import STALL_LIMIT
 
 pytestmark = pytest.mark.long

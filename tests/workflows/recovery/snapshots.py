@@ -4,7 +4,7 @@ from copy import deepcopy
 
 from tests.world.world import World
 
-AFTER_THE_SWITCH = ("bind_addons", "renew_workers", "await_workers", "resume_backups")
+AFTER_THE_SWITCH = ("bind_addons", "restart_worker_services", "await_workers", "resume_backups")
 
 
 def snapshot(world: World) -> dict[str, object]:

@@ -50,7 +50,7 @@ async def test_a_lost_cluster_comes_back_with_the_masters_and_workers_that_it_ha
     assert is_recovered_from(stage, NEWEST)
     done = await until_logged(stage, "recover")
     assert (done.outcome, done.why) == (Outcome.DONE, "approved by a test")
-    await stage.until_called("forget_former")
+    await stage.until_called("delete_previous_secrets")
     calls = stage.world.calls
     assert calls[calls.index("retire_old_machines") - 1] == "take_backup", "although no old master was left"
 
@@ -73,13 +73,13 @@ async def test_after_a_quorum_loss_the_old_masters_are_deleted_only_when_the_new
     stage.world.cluster.reset_clock()
     stage.world.lift_faults()
     assert (await until_recovery_ends(stage)).failure == ""
-    assert "look_again" in stage.world.looks, "it checks that the quorum is still lost"
+    assert "confirm_quorum_lost" in stage.world.looks, "it checks that the quorum is still lost"
     await stage.until_seen("retired", lambda: not any("/" in secret for secret in set(stage.world.secrets)))
 
     assert stage.world.cluster.broken_rules == []
     calls = stage.world.calls[before:]
     retired = calls.index("retire_old_machines")
-    assert calls.index("set_old_aside") < retired
+    assert calls.index("stop_old_machines") < retired
     assert calls[:retired].count("join_control_plane") == 2
     assert calls[:retired][-1] == "take_backup"
     assert len(stage.world.machines) == 3
@@ -97,13 +97,13 @@ async def test_onto_another_cluster_its_state_is_saved_its_machines_are_replaced
     await stage.recover(source=OTHER, consented=True)
     assert (await until_recovery_ends(stage)).failure == ""
     world.lift_faults()
-    await stage.until_called("forget_former")
+    await stage.until_called("delete_previous_secrets")
 
     calls = world.calls
     assert calls.index("take_backup") < calls.index("build_recovery_master")
     assert world.replaced == [f"before {OTHER} is recovered onto it"]
     switch = calls.index("switch_endpoint")
-    assert calls.index("set_old_aside") < switch
+    assert calls.index("stop_old_machines") < switch
     assert calls[switch + 1 : switch + 4] == ["bind_addons", "bind_pools", "write_sizes"]
     assert world.identity == {stage.name: OTHER}
     assert is_recovered_from(stage, NEWEST, OTHER)
@@ -126,7 +126,7 @@ async def test_an_earlier_cluster_of_the_name_replaces_this_one(stage: Stage) ->
     assert (await until_recovery_ends(stage)).failure == ""
     assert is_recovered_from(stage, OLDER)
     assert "bind_pools" in stage.world.calls
-    assert "renew_workers" not in stage.world.calls
+    assert "restart_worker_services" not in stage.world.calls
     assert stage.world.cluster.broken_rules == []
 
 

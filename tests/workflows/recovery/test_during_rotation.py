@@ -10,8 +10,8 @@ from tests.world.credentials import accepted
 from tests.world.recovery_activities import RecoveryActivities
 from tests.world.stage import Stage
 from tests.world.world import Fault
-from wdrip.models.change.change import ChangePhase, StageKind
-from wdrip.models.change.rotation import RotationPhase
+from wdrip.models.change_state.change import ChangePhase, StageKind
+from wdrip.models.change_state.rotation import RotationPhase
 from wdrip.planning.recovery.rotation import list_credential_stages
 
 

@@ -77,12 +77,12 @@ async def test_a_stage_that_the_cluster_refused_is_named_and_retried(stage: Stag
         ': failed calling webhook "guard.example.com": no endpoints available for service "x"'
     )
     stage.world.fail("bind_addons", Fault.REFUSED)
-    stage.world.fail("renew_workers", Fault.HANGS)
+    stage.world.fail("restart_worker_services", Fault.HANGS)
     await recovering(stage, state)
-    await stage.until_called("renew_workers")
+    await stage.until_called("restart_worker_services")
     stage.world.lift_faults()
     assert (await until_recovery_ends(stage)).failure == ""
-    await stage.until_seen("checked again", lambda: stage.world.looks.count("look_at_addons") > 1)
+    await stage.until_seen("checked again", lambda: stage.world.looks.count("check_addons") > 1)
     passes = stage.world.looks.count("observe")
     stage.world.cluster.tick()
     await stage.until_seen("passed again", lambda: stage.world.looks.count("observe") > passes)
@@ -108,7 +108,7 @@ async def test_unhealthy_add_ons_are_reported_without_a_rollback_and_checked_unt
     assert (step.status, step.detail) == (StepStatus.FAILED, text)
     await stage.until_seen("healthy", lambda: bool(statuses) and statuses[-1].addons == report_healthy())
     assert statuses[0].addons == unhealthy
-    assert stage.world.looks.count("look_at_addons") == 2
+    assert stage.world.looks.count("check_addons") == 2
 
 
 async def test_old_machines_stay_while_the_recovered_cluster_cannot_be_backed_up(stage: Stage) -> None:

@@ -44,9 +44,9 @@ async def test_delete_during_a_recovery_leaves_nothing(stage: Stage, activity: s
 async def test_second_cancel_does_not_stop_the_rollback_of_a_recovery(stage: Stage) -> None:
     await hung_at(stage, "start_restored_control_plane")
     machines = set(stage.world.machines)
-    stage.world.fail("take_old_back", Fault.HANGS)
+    stage.world.fail("restart_old_machines", Fault.HANGS)
     await child(stage).cancel()
-    await stage.until_called("take_old_back")
+    await stage.until_called("restart_old_machines")
     await child(stage).cancel()
     stage.world.lift_faults()
 
@@ -62,10 +62,10 @@ async def test_a_recovery_that_has_switched_stays_when_it_is_cancelled(stage: St
     await hung_at(stage, "bind_addons")
     await child(stage).cancel()
     assert (await until_recovery_ends(stage)).failure == ""
-    await stage.until_called("forget_former")
+    await stage.until_called("delete_previous_secrets")
 
     calls = set(stage.world.calls)
-    assert {"write_sizes", "renew_workers", "resume_backups"} <= calls
+    assert {"write_sizes", "restart_worker_services", "resume_backups"} <= calls
     assert calls.isdisjoint({"await_workers", "release_recovery_master", "shrink_pool"})
     assert is_recovered_from(stage, NEWEST)
     assert any("cancelled" in note for note in stage.world.index[stage.name].notes)
@@ -117,7 +117,7 @@ async def test_new_temporal_workers_continue_interrupted_work(temporal_address: 
     """The worker is replaced before, during and after the switch."""
     stage = Stage(await connect(temporal_address))
     await recovering(stage, prepare(stage))
-    for activity in ("prove_backup", "switch_endpoint", "await_workers"):
+    for activity in ("run_restore_test", "switch_endpoint", "await_workers"):
         stage.world.fail(activity, Fault.HANGS)
         async with stage.worker(grace=timedelta()):
             await stage.until_called(activity)
@@ -125,7 +125,7 @@ async def test_new_temporal_workers_continue_interrupted_work(temporal_address: 
         stage.world.lift_faults()
     async with stage.worker():
         assert (await until_recovery_ends(stage)).failure == ""
-        await stage.until_called("forget_former")
+        await stage.until_called("delete_previous_secrets")
 
     assert stage.world.cluster.broken_rules == []
     assert len(stage.world.machines) == 1

@@ -31,7 +31,7 @@ async def test_the_last_changes_are_taken_just_before_the_old_masters_stop(stage
 
     calls = stage.world.calls
     first = calls.index("restore_backup")
-    assert calls[first + 1 : first + 4] == ["catch_up", "take_last_changes", "set_old_aside"]
+    assert calls[first + 1 : first + 4] == ["catch_up", "take_last_changes", "stop_old_machines"]
     revision = stage.world.store[0].revision + 2
     assert [note for note in result.notes if f"up to revision {revision} at " in note]
 
@@ -44,7 +44,9 @@ async def test_a_chosen_state_gets_no_later_change(stage: Stage, source: str, da
     assert {"catch_up", "take_last_changes"}.isdisjoint(stage.world.calls)
 
 
-@pytest.mark.parametrize("activity", ["catch_up", "take_last_changes", "set_old_aside", "switch_endpoint"])
+@pytest.mark.parametrize(
+    "activity", ["catch_up", "take_last_changes", "stop_old_machines", "switch_endpoint"]
+)
 async def test_a_cancel_leaves_no_master_fenced(stage: Stage, activity: str) -> None:
     prepare(stage, masters=3)
     before = snapshot(stage.world)

@@ -183,7 +183,7 @@ async def test_a_backup_that_does_not_restore_is_followed_by_an_offer_of_the_nex
     for named in (NEWEST, OLDER, "wdrip approve"):
         assert named in progress.failure
     assert stage.world.machines == machines
-    assert "set_old_aside" not in stage.world.calls
+    assert "stop_old_machines" not in stage.world.calls
     await stage.approve(OLDER)
     assert await until_restoring(stage) == OLDER
 
@@ -204,7 +204,7 @@ async def test_consent_to_the_newest_state_does_not_cover_the_fallback_backup(st
     offer = await offered(stage)
     assert (offer.plan.backup.date, offer.approved_by) == (OLDER, "")
     assert NEWEST in offer.plan.doubts[0]
-    assert "set_old_aside" not in stage.world.calls
+    assert "stop_old_machines" not in stage.world.calls
 
 
 async def test_consent_covers_a_fallback_whose_deltas_reach_the_same_state(
@@ -236,11 +236,11 @@ async def test_no_backup_that_restores_leaves_everything_as_it_is(stage: Stage) 
     await recovering(stage, state)
     await until_recovery_ends(stage)
     await stage.approve(OLDER)
-    await stage.until_seen("both tried", lambda: stage.world.calls.count("prove_backup") == 2)
+    await stage.until_seen("both tried", lambda: stage.world.calls.count("run_restore_test") == 2)
 
     assert "no backup of" in (await until_recovery_ends(stage)).failure
     assert stage.world.machines == machines
-    assert "set_old_aside" not in stage.world.calls
+    assert "stop_old_machines" not in stage.world.calls
 
 
 # --- the old machines -----------------------------------------------------------------------------

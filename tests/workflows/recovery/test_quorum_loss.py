@@ -154,10 +154,10 @@ async def test_wdrips_offer_is_planned_again_while_it_has_doubts(stage: Stage) -
 
 async def test_failed_policy_check_neither_approves_nor_withdraws(stage: Stage) -> None:
     await running_by_policy(stage, masters=3)
-    stage.world.fail("judge_consent", Fault.REFUSED)
+    stage.world.fail("check_auto_approval", Fault.REFUSED)
     stage.world.cluster.fast_forward(600)
     lose_masters(stage, left=1)
-    assert "judge_consent" in (await until_condition(stage, Reason.APPROVAL_NEEDED)).waiting_for
+    assert "check_auto_approval" in (await until_condition(stage, Reason.APPROVAL_NEEDED)).waiting_for
     assert "recover" not in {operation.what for operation in await stage.operations()}
     stage.world.lift_faults()
     await until_waiting_for(stage, "automatically in")
@@ -233,13 +233,13 @@ async def test_a_quorum_that_is_back_before_anything_is_disturbed_ends_the_recov
     await until_condition(stage, Reason.APPROVAL_NEEDED)
     automatic = (await stage.handle.query(Cluster.offer)).offer
     named = (await stage.recover(date=OLDER)).offer
-    stage.world.fail("prove_backup", Fault.HANGS)
+    stage.world.fail("run_restore_test", Fault.HANGS)
     requested = (await stage.recover(consented=True)).offer
     assert automatic.plan.only_while_lost
     assert not named.plan.only_while_lost, "a user who names a backup wants it in any case"
     assert requested.plan.only_while_lost
     assert requested.plan.steps == automatic.plan.steps
-    await stage.until_called("prove_backup")
+    await stage.until_called("run_restore_test")
     bring_back()
     stage.world.lift_faults()
     progress = await until_recovery_ends(stage)
@@ -248,7 +248,7 @@ async def test_a_quorum_that_is_back_before_anything_is_disturbed_ends_the_recov
     assert progress.phase is Phase.RUNNING
     assert "3 of 3 voters" in progress.failure
     assert "3 of 3 voters" in (await until_logged(stage, "recover")).detail
-    assert "set_old_aside" not in stage.world.calls
+    assert "stop_old_machines" not in stage.world.calls
     assert "release_recovery_master" in stage.world.calls
     assert stage.world.machines == machines
     assert stage.world.secrets == {stage.name}

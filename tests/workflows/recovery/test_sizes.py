@@ -70,6 +70,6 @@ async def test_the_sizes_at_the_backup_come_back_on_request_and_an_accepted_scal
 
     assert await recover_with_a_waiting_scale(stage, sizes=SizesChoice.BACKUP)
     await stage.until_seen("shrunk", lambda: len(cluster.workers("blue")) == 1)
-    await stage.until_called("forget_former")
+    await stage.until_called("delete_previous_secrets")
     assert "write_sizes" not in stage.world.calls
     assert cluster.master_set.replicas == cluster.voting() == 1

@@ -20,13 +20,13 @@ BEFORE_THE_SWITCH = (
     "pause_backups",
     "stage_identity",
     "build_recovery_master",
-    "prove_backup",
+    "run_restore_test",
     "restore_backup",
     "catch_up",
     "take_last_changes",
-    "set_old_aside",
+    "stop_old_machines",
     "start_restored_control_plane",
-    "clean_stale",
+    "remove_stale_nodes",
     "check_restored_node",
     "adopt_identity",
     "switch_endpoint",
@@ -37,7 +37,7 @@ BEFORE_THE_SWITCH = (
     ("activity", "source"),
     [
         *((activity, "") for activity in BEFORE_THE_SWITCH),
-        ("set_old_aside", OTHER),
+        ("stop_old_machines", OTHER),
         ("adopt_identity", OTHER),
     ],
 )
@@ -58,14 +58,14 @@ async def test_quorum_that_returns_after_the_preflight_check_ends_the_recovery(s
     prepare(stage, masters=3)
     before = snapshot(stage.world)
     bring_back = lose_masters(stage, left=1)
-    stage.world.fail("look_again", Fault.HANGS)
+    stage.world.fail("confirm_quorum_lost", Fault.HANGS)
     recovery = await start_stages(stage, only_while_lost=True)
     await stage.until_seen("checked", lambda: stage.world.is_hanging)
     bring_back()
     stage.world.lift_faults()
 
     assert (await failure_of(recovery.result())).type == QUORUM_BACK
-    assert "set_old_aside" in stage.world.calls
+    assert "stop_old_machines" in stage.world.calls
     assert "start_restored_control_plane" not in stage.world.calls
     assert snapshot(stage.world) == before
 
@@ -89,7 +89,7 @@ async def test_a_lost_reply_at_every_stage_changes_nothing_in_the_end(stage: Sta
     [
         ("bind_addons", OTHER, ["bind_pools", "write_sizes", "resume_backups"]),
         ("bind_pools", OTHER, ["write_sizes", "resume_backups"]),
-        ("renew_workers", "", ["resume_backups"]),
+        ("restart_worker_services", "", ["resume_backups"]),
         ("await_workers", "", ["resume_backups"]),
         ("resume_backups", "", []),
     ],
@@ -117,9 +117,9 @@ async def test_cancel_after_the_switch_skips_only_the_waits(
 async def test_a_cancelled_recovery_reports_the_sizes_that_it_could_not_write(stage: Stage) -> None:
     prepare(stage)
     stage.world.fail("write_sizes", Fault.REFUSED)
-    stage.world.fail("renew_workers", Fault.HANGS)
+    stage.world.fail("restart_worker_services", Fault.HANGS)
     recovery = await start_stages(stage)
-    await stage.until_called("renew_workers")
+    await stage.until_called("restart_worker_services")
     await recovery.cancel()
 
     assert (await recovery.result()).unwritten is not None
@@ -136,10 +136,10 @@ async def test_a_stage_that_fails_for_good_is_named_and_not_left_to_be_retried(s
 
 
 async def test_hanging_add_on_check_times_out(stage: Stage) -> None:
-    stage.world.fail("look_at_addons", Fault.HANGS)
+    stage.world.fail("check_addons", Fault.HANGS)
     prepare(stage)
     recovery = await start_stages(stage)
-    await stage.until_called("look_at_addons")
+    await stage.until_called("check_addons")
     (check,) = (await recovery.describe()).raw_description.pending_activities
     assert timedelta() < check.activity_options.schedule_to_close_timeout.ToTimedelta() < timedelta(minutes=1)
     # Let the deadline pass now.

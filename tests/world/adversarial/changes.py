@@ -23,9 +23,9 @@ from wdrip.models.api.conditions import Reason
 from wdrip.models.api.node_pool import Strategy
 from wdrip.models.backup.index import BackupIndex
 from wdrip.models.base.version import minor
-from wdrip.models.change.change import Change, ChangePhase, ChangeStage, StageKind
-from wdrip.models.change.template import Template
-from wdrip.models.cluster.changes import apply_step, begin_change
+from wdrip.models.change.transitions import apply_step, begin_change
+from wdrip.models.change_state.change import Change, ChangePhase, ChangeStage, StageKind
+from wdrip.models.change_state.template import Template
 from wdrip.models.cluster.digests import DesiredSpecs, master_digest, pool_digest, worker_digest
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import Observed

@@ -17,8 +17,8 @@ from tests.world.credentials import FIRST_TRUST, Interruption, accepted, can_con
 from tests.world.effects import Failures
 from tests.world.machines import Host
 from wdrip.errors import InvalidInput
-from wdrip.models.change.change import StageKind
-from wdrip.models.change.rotation import Rotation, RotationAction, RotationPhase
+from wdrip.models.change_state.change import StageKind
+from wdrip.models.change_state.rotation import Rotation, RotationAction, RotationPhase
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.reconcile.decision import Act
 from wdrip.models.reconcile.memory import Attempt, Outcome

@@ -22,7 +22,7 @@ from tests.world.adversarial.loop import Mishap
 from tests.world.adversarial.settings import AFTER, MACHINES, SEEDS, SOURCES, USERS, WHICH, WORKERS
 from tests.world.adversarial.sources import Lie, Source
 from wdrip.models.api.conditions import Reason
-from wdrip.models.change.change import ChangePhase
+from wdrip.models.change_state.change import ChangePhase
 from wdrip.models.reconcile.step_kind import StepKind
 
 HISTORIES = 25

@@ -28,7 +28,7 @@ from tests.world.adversarial.sources import Lie, Source
 from tests.world.load import STARVED, load_output
 from tests.world.machines import Load
 from wdrip.models.api.conditions import Reason
-from wdrip.models.change.change import ChangePhase
+from wdrip.models.change_state.change import ChangePhase
 from wdrip.models.reconcile.decision import Act, Wait
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.change.differences import list_differences, with_value

@@ -26,8 +26,8 @@ from tests.world.adversarial.settings import AFTER, LASTS, MACHINES, SEEDS, SOUR
 from tests.world.adversarial.sources import Lie, Source
 from tests.world.credentials import FIRST_TRUST, Interruption, accepted
 from wdrip.models.api.conditions import Reason
-from wdrip.models.change.change import ChangePhase
-from wdrip.models.change.rotation import RotationPhase
+from wdrip.models.change_state.change import ChangePhase
+from wdrip.models.change_state.rotation import RotationPhase
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.change import sequencer
 from wdrip.planning.rotation import machines

@@ -29,7 +29,8 @@ from tests.world.adversarial.reports import MINUTE, exit_code, notifications, ru
 from tests.world.adversarial.rules import RuleBroken
 from tests.world.adversarial.workloads.history import EditsPool, WorkloadStage
 from tests.world.machines import ZONES
-from wdrip.models.reconcile.decision import StepKind, Wait
+from wdrip.models.reconcile.decision import Wait
+from wdrip.models.reconcile.step_kind import StepKind
 
 pytestmark = pytest.mark.long
 

@@ -40,7 +40,8 @@ from tests.world.adversarial.workloads.history import (
 )
 from tests.world.machines import ZONES
 from wdrip.models.config.maintenance import MaintenanceWindow
-from wdrip.models.reconcile.decision import Act, Settled, StepKind, Wait
+from wdrip.models.reconcile.decision import Act, Settled, Wait
+from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.models.reconcile.system_events import SystemEvent
 
 

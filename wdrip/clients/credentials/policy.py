@@ -6,7 +6,7 @@ from fnmatch import fnmatchcase
 from importlib import resources
 from typing import Any
 
-from wdrip.models.config.cluster import Iaas
+from wdrip.models.config.iaas import Iaas
 
 BUCKET_PLACEHOLDER = "BUCKET"
 

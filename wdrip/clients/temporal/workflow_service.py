@@ -87,19 +87,6 @@ async def query_workflow(
     return read_answer(answer, response.query_result.payloads[0].data)
 
 
-async def query_in_full(
-    service: HasService, workflow_id: str, query: str, answer: type[_Answer], within: timedelta
-) -> _Answer:
-    """Like `query_workflow`, but prefer the query `full_QUERY`, which has the fields added after 0.3."""
-    try:
-        return await query_workflow(service, workflow_id, f"full_{query}", answer, within)
-    except RPCError as error:
-        # The status of a query that the worker does not know.
-        if error.status != RPCStatusCode.INVALID_ARGUMENT:
-            raise
-    return await query_workflow(service, workflow_id, query, answer, within)
-
-
 async def list_clusters(service: HasService) -> dict[str, ListedCluster | None]:
     """Return the clusters by name. The value is None if the workflow ended normally, as after a delete.
 

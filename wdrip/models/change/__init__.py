@@ -1,1 +1,1 @@
-"""Changes to a running cluster: their stages, the machine templates and the rollback."""
+"""Requests to change or upgrade a running cluster, and their results."""

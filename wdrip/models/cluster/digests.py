@@ -17,9 +17,9 @@ from typing import Self
 
 from wdrip import names
 from wdrip.models.api.node_pool import NodePoolSpec
-from wdrip.models.change.template import Template, Transition, UntaggedSpecs
+from wdrip.models.change_state.template import Template, Transition, UntaggedSpecs
 from wdrip.models.cluster.record import ClusterRecord, Versions
-from wdrip.models.config.cluster import Disk
+from wdrip.models.config.disk import Disk
 from wdrip.models.package import PackageEntry
 
 _LENGTH = 10

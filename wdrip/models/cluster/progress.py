@@ -7,7 +7,7 @@ from pydantic import BaseModel, ConfigDict, Field
 
 from wdrip.models.api.conditions import NEEDS_USER, Meanwhile, Reason
 from wdrip.models.base.text import Text
-from wdrip.models.change.change import Change, ChangePhase
+from wdrip.models.change_state.change import Change, ChangePhase
 from wdrip.models.cluster.record import Phase
 from wdrip.models.cluster.reference import ClusterRef
 from wdrip.models.reconcile.pause import Pause
@@ -121,7 +121,7 @@ class Progress(ClusterRef):
     """Why the operation failed; empty if it has not."""
     stack_id: str = ""
     pause: Pause | None = Field(default=None, exclude_if=lambda pause: pause is None)
-    """None unless the cluster is paused. Only the query `full_progress` has this field and the next."""
+    """None unless the cluster is paused."""
     change: ChangeProgress | None = Field(default=None, exclude_if=lambda change: change is None)
     """The change that is running or has just ended."""
 

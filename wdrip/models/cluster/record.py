@@ -8,16 +8,17 @@ from pydantic import AfterValidator, BaseModel, ConfigDict, Field, WrapSerialize
 from wdrip import names
 from wdrip.models.base.stored import Stored, StoredEnum
 from wdrip.models.base.text import Text
-from wdrip.models.change.change import Change, StageKind
-from wdrip.models.change.proxy_switch import ProxySwitch
-from wdrip.models.change.rotation import Rotation
-from wdrip.models.change.template import Template, Transition, UntaggedSpecs
-from wdrip.models.change.way_back import WayBack
+from wdrip.models.change_state.change import Change, StageKind
+from wdrip.models.change_state.proxy_switch import ProxySwitch
+from wdrip.models.change_state.rotation import Rotation
+from wdrip.models.change_state.template import Template, Transition, UntaggedSpecs
+from wdrip.models.change_state.way_back import WayBack
 from wdrip.models.cluster.reference import ClusterRef
 from wdrip.models.cluster.revision import Revision
 from wdrip.models.cluster.settings import SETTING_FIELDS
 from wdrip.models.config.backup_policy import with_default_tiers
-from wdrip.models.config.cluster import ClusterConfig, Network
+from wdrip.models.config.cluster import ClusterConfig
+from wdrip.models.config.network import Network
 from wdrip.models.package import PackageEntry
 from wdrip.models.reconcile.pause import Pause
 

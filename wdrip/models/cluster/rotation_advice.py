@@ -1,7 +1,7 @@
 """Says what a user must do to finish a rotation."""
 
-from wdrip.models.change.change import ChangePhase, StageKind
-from wdrip.models.change.rotation import RotationAction, RotationPhase
+from wdrip.models.change_state.change import ChangePhase, StageKind
+from wdrip.models.change_state.rotation import RotationAction, RotationPhase
 from wdrip.models.cluster.record import ClusterRecord
 
 _REACHED_BY = {

@@ -10,31 +10,14 @@ from wdrip.models.base.parsing import OneOf, StoredDocument, field_error, read_y
 from wdrip.models.config import spellings
 from wdrip.models.config.api_endpoint import ApiEndpoint
 from wdrip.models.config.backup_policy import BackupPolicy
-from wdrip.models.config.disk import DISK_TYPES, PERFORMANCE_LEVELS, Disk, find_retired_disk_type
 from wdrip.models.config.fields import must_match
-from wdrip.models.config.iaas import MAX_SECURITY_GROUPS, Iaas
+from wdrip.models.config.iaas import Iaas
 from wdrip.models.config.maintenance import MAX_WINDOWS, MaintenanceWindow
 from wdrip.models.config.manifests import Addons
-from wdrip.models.config.network import NODE_MASKS, Cidr, Network, overlap_error, validate_address_or_name
+from wdrip.models.config.network import NODE_MASKS, Network, overlap_error, validate_address_or_name
 from wdrip.models.config.node_setup import NodeSetup
 from wdrip.models.config.quorum_loss import QuorumLossPolicy
 from wdrip.models.config.software import Etcd, Kubernetes, Runtime
-
-__all__ = [
-    "DISK_TYPES",
-    "MASTERS_EXPECTED",
-    "MAX_SECURITY_GROUPS",
-    "PERFORMANCE_LEVELS",
-    "Cidr",
-    "ClusterConfig",
-    "Disk",
-    "Etcd",
-    "Iaas",
-    "Kubernetes",
-    "Network",
-    "Runtime",
-    "find_retired_disk_type",
-]
 
 MASTERS_EXPECTED = 7
 """The largest recommended number of masters; the pod range must have room for them."""

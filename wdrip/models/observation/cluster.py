@@ -15,17 +15,12 @@ from wdrip.models.api.node_pool import NodePoolSpec
 from wdrip.models.api.stored_objects import StoredObject, StoredObjects
 from wdrip.models.base.text import Text
 from wdrip.models.base.workflow_state import WorkflowState
-from wdrip.models.change.findings import Finding
+from wdrip.models.change_state.findings import Finding
 from wdrip.models.cluster.record import MachineRecord
-from wdrip.models.observation.workload import (
-    EvictedWorkloads,
-    LocalVolume,
-    NodeData,
-    PoolObservation,
-    Workload,
-)
+from wdrip.models.observation.workload import EvictedWorkloads, PoolObservation, Workload
 from wdrip.models.reconcile.dependents import Dependents
 from wdrip.models.reconcile.load import LoadCheck
+from wdrip.models.reconcile.local_data import LocalVolume, NodeData
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.reconcile.memory import CertificateEnd
 from wdrip.models.reconcile.network_check import NetworkCheck

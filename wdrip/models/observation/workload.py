@@ -11,8 +11,7 @@ from typing import Literal
 from pydantic import AwareDatetime, BaseModel, ConfigDict, Field
 
 from wdrip.models.base.text import MAX_TEXT_LENGTH, Text
-from wdrip.models.reconcile.local_data import LocalVolume as LocalVolume  # noqa: PLC0414
-from wdrip.models.reconcile.local_data import NodeData as NodeData  # noqa: PLC0414
+from wdrip.models.reconcile.local_data import NodeData
 from wdrip.models.reconcile.pool_facts import AcceptedSpec, SpotVolumes
 
 SAFE_TO_EVICT = "cluster-autoscaler.kubernetes.io/safe-to-evict"

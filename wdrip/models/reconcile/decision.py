@@ -7,10 +7,8 @@ from pydantic import AwareDatetime, BaseModel, ConfigDict, Field
 
 from wdrip.models.api.conditions import NEEDS_USER, Meanwhile, Reason
 from wdrip.models.base.text import Text
-from wdrip.models.change.template import Template
+from wdrip.models.change_state.template import Template
 from wdrip.models.reconcile.step_kind import StepKind
-
-__all__ = ["Act", "Decision", "Launch", "QuorumLost", "Settled", "StepKind", "Target", "Wait", "first_of"]
 
 
 class _Model(BaseModel):

@@ -10,13 +10,13 @@ from wdrip.models.backup.index import BackupEntry, Date
 from wdrip.models.backup.shared_resources import SharedResources
 from wdrip.models.backup.timeline import PointInTime, format_exact_time
 from wdrip.models.base.text import Text, truncate
-from wdrip.models.change.change import ChangeStage
-from wdrip.models.change.template import Template
+from wdrip.models.change_state.change import ChangeStage
+from wdrip.models.change_state.template import Template
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.cluster.reference import ClusterRef
-from wdrip.models.config.cluster import Kubernetes
 from wdrip.models.config.manifests import Addons
 from wdrip.models.config.node_setup import NodeSetup
+from wdrip.models.config.software import Kubernetes
 
 ENCRYPT_SECRETS = "kubernetes.encryptSecrets"
 """A value of `Difference.setting`."""

@@ -8,7 +8,7 @@ from wdrip.models.backup.health import BackupDue, BackupHealth
 from wdrip.models.backup.index import DATE_FORMAT, BackupEntry, BackupIndex, VerificationKind
 from wdrip.models.backup.timeline import Recording
 from wdrip.models.base.cron import Cron
-from wdrip.models.change.findings import Finding
+from wdrip.models.change_state.findings import Finding
 from wdrip.models.config.backup_policy import BackupPolicy
 
 _GRACE = timedelta(minutes=5)

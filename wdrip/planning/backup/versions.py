@@ -11,8 +11,8 @@ from typing import Any, NamedTuple, Self
 from wdrip import names
 from wdrip.models.backup.index import BackupEntry, BackupIndex
 from wdrip.models.base.version import minor
-from wdrip.models.change.template import Template
-from wdrip.models.change.way_back import Release, WayBack
+from wdrip.models.change_state.template import Template
+from wdrip.models.change_state.way_back import Release, WayBack
 from wdrip.models.cluster.digests import made_from, runs_package
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.cluster import ClusterConfig

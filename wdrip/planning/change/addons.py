@@ -4,8 +4,8 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any
 
 from wdrip.models.base.version import minor
-from wdrip.models.change.change import StageKind
-from wdrip.models.cluster.changes import list_former_records
+from wdrip.models.change.transitions import list_former_records
+from wdrip.models.change_state.change import StageKind
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.optional_addon import OPTIONAL_ADDONS, OptionalAddon, enabled_addons
 from wdrip.models.observation.addon import Addon, AddonPod

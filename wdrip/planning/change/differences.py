@@ -10,7 +10,7 @@ from typing import Any, TypeVar
 from pydantic import BaseModel
 
 from wdrip.errors import InvalidInput
-from wdrip.models.apply.plan import Difference, Effect
+from wdrip.models.change.plan import Difference, Effect
 from wdrip.models.cluster.settings import SETTING_FIELDS, Settings
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.usual_spellings import with_usual_spellings

@@ -2,7 +2,7 @@
 
 from wdrip.errors import InvalidInput
 from wdrip.models.base.version import minor, parse_version
-from wdrip.models.change.template import Transition
+from wdrip.models.change_state.template import Transition
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.planning.change.differences import with_fields, with_value

@@ -11,10 +11,10 @@ from wdrip import names
 from wdrip.errors import InvalidInput
 from wdrip.models.api.node_pool import NodePoolSpec, Strategy
 from wdrip.models.api.stored_objects import StoredObjects
-from wdrip.models.apply.plan import ChangePlan, PlannedPool
 from wdrip.models.base.text import abbreviate_list
-from wdrip.models.change.change import ChangeStage, StageKind
-from wdrip.models.change.template import Template
+from wdrip.models.change.plan import ChangePlan, PlannedPool
+from wdrip.models.change_state.change import ChangeStage, StageKind
+from wdrip.models.change_state.template import Template
 from wdrip.models.cluster.digests import DesiredSpecs, untagged_specs
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.node_setup import NodeSetup

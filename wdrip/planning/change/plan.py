@@ -4,11 +4,11 @@ import hashlib
 from collections.abc import Callable, Iterator, Sequence
 
 from wdrip.errors import InvalidInput
-from wdrip.models.apply.plan import ChangePlan, ChangeRequest, Difference, Effect
 from wdrip.models.base.text import abbreviate_list
-from wdrip.models.change.change import ChangeStage, StageKind
-from wdrip.models.change.findings import PreflightCheck, PreflightFinding, Severity
-from wdrip.models.change.template import Template
+from wdrip.models.change.plan import ChangePlan, ChangeRequest, Difference, Effect
+from wdrip.models.change_state.change import ChangeStage, StageKind
+from wdrip.models.change_state.findings import PreflightCheck, PreflightFinding, Severity
+from wdrip.models.change_state.template import Template
 from wdrip.models.cluster.record import ClusterRecord, Versions
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.package import PackageEntry

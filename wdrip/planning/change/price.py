@@ -7,7 +7,8 @@ from decimal import Decimal
 from typing import NamedTuple, Self
 
 from wdrip.models.api.node_pool import NodePoolSpec
-from wdrip.models.config.cluster import Disk, Iaas
+from wdrip.models.config.disk import Disk
+from wdrip.models.config.iaas import Iaas
 from wdrip.models.observation.cluster import MachineState
 from wdrip.models.reconcile.memory import Memory, PoolMemory
 from wdrip.planning.change.machines import PlannedRollouts

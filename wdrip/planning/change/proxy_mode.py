@@ -9,9 +9,9 @@ from dataclasses import dataclass
 
 from wdrip import names
 from wdrip.errors import InvalidInput
-from wdrip.models.apply.plan import Difference, Effect
-from wdrip.models.change.change import SETTLE_PROXY_MODE, Change, ChangeStage, StageKind
-from wdrip.models.change.template import Template
+from wdrip.models.change.plan import Difference, Effect
+from wdrip.models.change_state.change import SETTLE_PROXY_MODE, Change, ChangeStage, StageKind
+from wdrip.models.change_state.template import Template
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.observation.cluster import NodeState

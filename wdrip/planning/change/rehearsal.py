@@ -7,9 +7,9 @@ from dataclasses import dataclass, field
 from datetime import datetime
 
 from wdrip.errors import InvalidInput
-from wdrip.models.apply.rehearsal import ApiInventory, RehearsalReport
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.base.version import minor
+from wdrip.models.change.rehearsal import ApiInventory, RehearsalReport
 from wdrip.models.cluster.record import Versions
 from wdrip.models.package import PackageVersions
 from wdrip.planning.change.migration import suggest_migration

@@ -9,11 +9,11 @@ from datetime import datetime
 
 from wdrip import names
 from wdrip.errors import InvalidInput
-from wdrip.models.apply.plan import ChangePlan
 from wdrip.models.backup.index import BackupEntry, BackupIndex
-from wdrip.models.change.change import Change, ChangeStage, StageKind
-from wdrip.models.change.template import Template
-from wdrip.models.change.way_back import Release, WayBack
+from wdrip.models.change.plan import ChangePlan
+from wdrip.models.change_state.change import Change, ChangeStage, StageKind
+from wdrip.models.change_state.template import Template
+from wdrip.models.change_state.way_back import Release, WayBack
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import MachineState
 from wdrip.models.reconcile.decision import Act

@@ -4,9 +4,9 @@ from collections.abc import Iterator, Sequence
 from datetime import datetime
 
 from wdrip.errors import InvalidInput
-from wdrip.models.apply.plan import ChangePlan
 from wdrip.models.base.version import minor
-from wdrip.models.change.change import (
+from wdrip.models.change.plan import ChangePlan
+from wdrip.models.change_state.change import (
     FINISH_CONTROL_PLANE,
     PUBLISH_CREDENTIALS,
     UPDATE_ADDONS,
@@ -14,7 +14,7 @@ from wdrip.models.change.change import (
     ChangeStage,
     StageKind,
 )
-from wdrip.models.change.rotation import (
+from wdrip.models.change_state.rotation import (
     FIRST_GENERATION,
     OLDEST_MINOR,
     Rotation,

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 
 from wdrip.models.api.conditions import Condition, ConditionType, Reason
 from wdrip.models.base.text import MAX_TEXT_LENGTH, abbreviate_list
-from wdrip.models.change.change import Change, ChangePhase, ChangeStage, RolloutStatus, StageKind
-from wdrip.models.change.template import Template
+from wdrip.models.change_state.change import Change, ChangePhase, ChangeStage, RolloutStatus, StageKind
+from wdrip.models.change_state.template import Template
 from wdrip.models.observation.workload import PoolObservation
 from wdrip.models.reconcile.decision import Act, Decision, Settled, Target, Wait
 from wdrip.models.reconcile.memory import Outcome

@@ -3,9 +3,9 @@
 from collections.abc import Collection, Iterator, Sequence
 from itertools import takewhile
 
-from wdrip.models.apply.plan import Difference, Effect
 from wdrip.models.base.version import minor
-from wdrip.models.change.change import (
+from wdrip.models.change.plan import Difference, Effect
+from wdrip.models.change_state.change import (
     FINISH_CONTROL_PLANE,
     PUBLISH_CREDENTIALS,
     REWRITE_SECRETS,
@@ -14,7 +14,7 @@ from wdrip.models.change.change import (
     ChangeStage,
     StageKind,
 )
-from wdrip.models.change.template import Template, Transition
+from wdrip.models.change_state.template import Template, Transition
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.optional_addon import OPTIONAL_ADDONS, enabled_addons

@@ -4,9 +4,9 @@ import re
 from collections.abc import Iterator, Sequence
 
 from wdrip.errors import InvalidInput
-from wdrip.models.apply.plan import MAX_VERSION_LENGTH, Difference, Effect
 from wdrip.models.base import patterns
 from wdrip.models.base.version import minor, parse_version
+from wdrip.models.change.plan import MAX_VERSION_LENGTH, Difference, Effect
 from wdrip.models.cluster.record import ClusterRecord, Versions
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.package import ARCHITECTURE, PackageEntry

@@ -13,8 +13,9 @@ from wdrip.models.base.cidrs import pod_addresses
 from wdrip.models.base.patterns import DNS_LABEL
 from wdrip.models.base.version import minor
 from wdrip.models.config.audit_policy import AuditRule
-from wdrip.models.config.cluster import ClusterConfig, Kubernetes
+from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.component_arguments import ADMISSION_PLUGINS, Component
+from wdrip.models.config.software import Kubernetes
 from wdrip.planning.create import kubelet_fields as kinds
 
 API_SERVER, CONTROLLER_MANAGER, SCHEDULER = "kube-apiserver", "kube-controller-manager", "kube-scheduler"

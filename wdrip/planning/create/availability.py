@@ -12,7 +12,8 @@ from wdrip.errors import InvalidInput
 from wdrip.models.base.cron import Cron
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.config.backup_policy import BackupPolicy
-from wdrip.models.config.cluster import ClusterConfig, find_retired_disk_type
+from wdrip.models.config.cluster import ClusterConfig
+from wdrip.models.config.disk import find_retired_disk_type
 
 _MAX_LISTED = 8
 

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 from wdrip.errors import InvalidInput
 from wdrip.models.base.version import minor
-from wdrip.models.change.findings import Finding
+from wdrip.models.change_state.findings import Finding
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.planning.create.proxy_modes import NFTABLES_KERNEL, NFTABLES_KUBERNETES
 

@@ -13,8 +13,9 @@ from wdrip.models.cluster.digests import DesiredSpecs
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.observation.cluster import ClusterObservation, MachineState, NodeState
-from wdrip.models.observation.workload import LOST_VOLUMES, NodeData
+from wdrip.models.observation.workload import LOST_VOLUMES
 from wdrip.models.reconcile.decision import Wait
+from wdrip.models.reconcile.local_data import NodeData
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.reconcile.memory import MASTERS, Attempt, Memory, Outcome
 from wdrip.models.reconcile.step_kind import StepKind

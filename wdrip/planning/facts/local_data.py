@@ -6,7 +6,8 @@ Pods can be evicted, Nodes deleted and etcd restored to an earlier state, while 
 from collections.abc import Collection, Iterable, Sequence
 
 from wdrip.models.observation.cluster import ClusterObservation
-from wdrip.models.observation.workload import LocalVolume, PodState
+from wdrip.models.observation.workload import PodState
+from wdrip.models.reconcile.local_data import LocalVolume
 from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.facts.topology import instance_of
 from wdrip.planning.workloads.host_paths import find_directories, is_job

@@ -7,7 +7,7 @@ from functools import cached_property
 from itertools import takewhile
 
 from wdrip import names
-from wdrip.models.change.change import StageKind
+from wdrip.models.change_state.change import StageKind
 from wdrip.models.cluster.digests import DesiredSpecs
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.reconcile.memory import MASTERS, Attempt, Memory, Outcome

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from wdrip import names
 from wdrip.models.base.version import minor
-from wdrip.models.change.rotation import OLDEST_MINOR, RotationAction
+from wdrip.models.change_state.rotation import OLDEST_MINOR, RotationAction
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.reconcile.decision import Act, Settled
 from wdrip.models.reconcile.memory import CertificateEnd, Memory, Outcome

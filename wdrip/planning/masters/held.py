@@ -9,8 +9,9 @@ from collections.abc import Iterable, Iterator
 
 from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.cluster import RetiredMachine
-from wdrip.models.observation.workload import LOST_VOLUMES, LocalVolume, NodeData, VolumeState
+from wdrip.models.observation.workload import LOST_VOLUMES, VolumeState
 from wdrip.models.reconcile.decision import Act, Target, Wait
+from wdrip.models.reconcile.local_data import LocalVolume, NodeData
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts import system_events
 from wdrip.planning.facts.control_plane import ControlPlane

@@ -5,7 +5,7 @@ The replacement uses the steps of scaling: `ControlPlane.to_replace` names one o
 
 from dataclasses import replace
 
-from wdrip.models.change.change import RolloutStatus
+from wdrip.models.change_state.change import RolloutStatus
 from wdrip.models.observation.workload import Workload
 from wdrip.models.reconcile.decision import Target
 from wdrip.planning.facts.control_plane import ControlPlane

@@ -5,7 +5,7 @@ The other objects with the cluster's credentials are never restored, or get new 
 
 from datetime import datetime
 
-from wdrip.models.change.rotation import Rotation
+from wdrip.models.change_state.rotation import Rotation
 from wdrip.planning.objects import kinds
 from wdrip.planning.objects.kinds import Json, Ref
 

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import PurePosixPath
 
 from wdrip.models.api.node_pool import DataDisk, PoolInfrastructure
-from wdrip.models.change.findings import Finding
+from wdrip.models.change_state.findings import Finding
 
 _SIZES = {
     "cloud_essd": (1, 65536),

@@ -7,8 +7,9 @@ from datetime import timedelta
 
 from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.cluster import MachineState
-from wdrip.models.reconcile.decision import Act, Decision, Launch, StepKind, Target, Wait, first_of
+from wdrip.models.reconcile.decision import Act, Decision, Launch, Target, Wait, first_of
 from wdrip.models.reconcile.memory import RETAINED_EMPTY_BATCHES
+from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.topology import describe_machines
 from wdrip.planning.pools.backoff import (
     MAX_IDENTICAL_FAILURES,

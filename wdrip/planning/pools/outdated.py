@@ -13,8 +13,8 @@ from wdrip.errors import InvalidInput
 from wdrip.models.api.node_pool import MAX_TAGS_BESIDE_SPEC, NodePoolSpec
 from wdrip.models.api.stored_objects import StoredObject
 from wdrip.models.base.text import abbreviate_list
-from wdrip.models.change.change import ChangePhase, ChangeStage, StageKind
-from wdrip.models.change.findings import Finding
+from wdrip.models.change_state.change import ChangePhase, ChangeStage, StageKind
+from wdrip.models.change_state.findings import Finding
 from wdrip.models.cluster.digests import DesiredSpecs, pool_digest
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import MachineState, NodePoolState

@@ -9,11 +9,12 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from wdrip.models.api.conditions import Reason
 from wdrip.models.base.refusal import describe_failure
-from wdrip.models.change.change import RolloutStatus
+from wdrip.models.change_state.change import RolloutStatus
 from wdrip.models.observation.cluster import MachineState, NodePoolState
 from wdrip.models.observation.workload import PoolObservation
-from wdrip.models.reconcile.decision import Act, Decision, Settled, StepKind, Wait
+from wdrip.models.reconcile.decision import Act, Decision, Settled, Wait
 from wdrip.models.reconcile.memory import Outcome
+from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.system_events import find_due
 from wdrip.planning.facts.topology import describe_machines

@@ -18,11 +18,12 @@ from types import MappingProxyType
 
 from wdrip.models.api.conditions import Reason
 from wdrip.models.base.text import MAX_TEXT_LENGTH, abbreviate_list, singular_or_plural
-from wdrip.models.change.findings import Finding
+from wdrip.models.change_state.findings import Finding
 from wdrip.models.observation.cluster import NodePoolState
 from wdrip.models.observation.workload import PoolObservation, ScalingDecision
-from wdrip.models.reconcile.decision import Act, Decision, Gate, Settled, StepKind, Target, Wait, first_of
+from wdrip.models.reconcile.decision import Act, Decision, Gate, Settled, Target, Wait, first_of
 from wdrip.models.reconcile.memory import pool_group
+from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.topology import describe_machines
 from wdrip.planning.gates.crds import describe_crd_problem

@@ -15,8 +15,9 @@ from wdrip.models.base.refusal import describe_failure
 from wdrip.models.base.text import MAX_TEXT_LENGTH, singular_or_plural
 from wdrip.models.observation.cluster import ApiRead, MachineState, NodePoolState
 from wdrip.models.observation.workload import NodeLoad
-from wdrip.models.reconcile.decision import Act, Decision, StepKind, Target, Wait
+from wdrip.models.reconcile.decision import Act, Decision, Target, Wait
 from wdrip.models.reconcile.memory import Attempt, PoolMemory
+from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts import symptoms
 from wdrip.planning.facts.advice import advise_replacement
 from wdrip.planning.facts.circuit_breakers import TRIP_THRESHOLD, is_tripped

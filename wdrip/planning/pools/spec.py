@@ -7,7 +7,7 @@ from wdrip.models.api.node_pool import MAX_TAGS_BESIDE_SPEC, NodePoolSpec
 from wdrip.models.base import patterns
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.base.version import minor
-from wdrip.models.change.findings import Finding
+from wdrip.models.change_state.findings import Finding
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.kubelet_arguments import SINCE, find_disallowed_flags
 from wdrip.models.config.node_setup import NodeSetup

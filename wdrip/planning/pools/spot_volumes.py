@@ -7,8 +7,9 @@ from wdrip import names
 from wdrip.models.api.conditions import Reason
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.observation.cluster import NodePoolState
-from wdrip.models.observation.workload import NodeData, PoolObservation, VolumeState
+from wdrip.models.observation.workload import PoolObservation, VolumeState
 from wdrip.models.reconcile.decision import Wait
+from wdrip.models.reconcile.local_data import NodeData
 from wdrip.models.reconcile.memory import RETENTION
 from wdrip.models.reconcile.pool_facts import SpotVolume, SpotVolumes
 from wdrip.planning.facts.control_plane import ControlPlane

@@ -1,8 +1,9 @@
 """Pairing surge machines with the machines that they replace, and removing those that are not needed."""
 
-from wdrip.models.change.change import ChangePhase
+from wdrip.models.change_state.change import ChangePhase
 from wdrip.models.observation.cluster import MachineState
-from wdrip.models.reconcile.decision import Act, Decision, StepKind
+from wdrip.models.reconcile.decision import Act, Decision
+from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.system_events import find_near
 from wdrip.planning.facts.topology import describe_machines
 from wdrip.planning.gates.machine_guards import guard_step

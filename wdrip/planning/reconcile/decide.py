@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, replace
 
 from wdrip.models.api.conditions import Reason
 from wdrip.models.api.stored_objects import StoredObjects
-from wdrip.models.change.change import StageKind
+from wdrip.models.change_state.change import StageKind
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.observation.cluster import ApiRead, Observed

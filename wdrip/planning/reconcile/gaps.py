@@ -12,7 +12,7 @@ from functools import cached_property
 from wdrip.models.api.conditions import NEEDS_USER, Reason
 from wdrip.models.api.node_pool import Strategy
 from wdrip.models.base.refusal import describe_failure
-from wdrip.models.change.change import StageKind
+from wdrip.models.change_state.change import StageKind
 from wdrip.models.observation.cluster import (
     ApiRead,
     Discovery,

@@ -2,7 +2,7 @@
 
 from collections.abc import Container, Sequence
 
-from wdrip.models.change.change import StageKind
+from wdrip.models.change_state.change import StageKind
 from wdrip.models.observation.cluster import MachineState, NodePoolState, Observed
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.system_events import find_near

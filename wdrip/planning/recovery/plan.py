@@ -17,7 +17,8 @@ from wdrip.models.backup.timeline import PointInTime
 from wdrip.models.base.times import describe_duration
 from wdrip.models.base.version import minor
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord, Phase
-from wdrip.models.config.cluster import ClusterConfig, Network
+from wdrip.models.config.cluster import ClusterConfig
+from wdrip.models.config.network import Network
 from wdrip.models.recovery.plan import (
     RecoverRequest,
     RecoveryPlan,

@@ -2,13 +2,13 @@
 
 from datetime import datetime
 
-from wdrip.models.change.change import (
+from wdrip.models.change_state.change import (
     PUBLISH_CREDENTIALS,
     REWRITE_SECRETS,
     UPDATE_CREDENTIALS,
     ChangeStage,
 )
-from wdrip.models.change.rotation import Rotation, RotationPhase, Trust
+from wdrip.models.change_state.rotation import Rotation, RotationPhase, Trust
 from wdrip.models.cluster.record import ClusterRecord
 
 

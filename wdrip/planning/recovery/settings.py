@@ -9,9 +9,9 @@ from collections.abc import Collection, Iterator, Mapping
 from fnmatch import fnmatchcase
 
 from wdrip.models.cluster.record import ClusterRecord
-from wdrip.models.config.cluster import Kubernetes
 from wdrip.models.config.component_arguments import Component
 from wdrip.models.config.node_setup import NodeSetup
+from wdrip.models.config.software import Kubernetes
 from wdrip.models.recovery.plan import ENCRYPT_SECRETS, Difference, RecoveredSettings
 from wdrip.planning.recovery.plan import recovered_network
 

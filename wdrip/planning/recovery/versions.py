@@ -4,7 +4,7 @@ from collections.abc import Collection, Sequence
 
 from wdrip.models.backup.index import BackupEntry
 from wdrip.models.base.version import minor
-from wdrip.models.change.change import (
+from wdrip.models.change_state.change import (
     FINISH_CONTROL_PLANE,
     REWRITE_SECRETS,
     SETTLE_PROXY_MODE,
@@ -12,7 +12,7 @@ from wdrip.models.change.change import (
     ChangeStage,
     StageKind,
 )
-from wdrip.models.change.template import Template, Transition
+from wdrip.models.change_state.template import Template, Transition
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.observation.cluster import MachineState

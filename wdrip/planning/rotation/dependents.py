@@ -7,7 +7,7 @@ from wdrip import names
 from wdrip.errors import InvalidInput
 from wdrip.models.api.conditions import Reason
 from wdrip.models.base.text import abbreviate_list
-from wdrip.models.change.rotation import Rotation, RotationAction, RotationPhase
+from wdrip.models.change_state.rotation import Rotation, RotationAction, RotationPhase
 from wdrip.models.observation.cluster import MachineState, NodeState
 from wdrip.models.reconcile.dependents import Dependent, Dependents, NameList
 from wdrip.models.reconcile.memory import Obstacle

@@ -12,8 +12,8 @@ from functools import cached_property
 from wdrip import names
 from wdrip.models.api.conditions import Reason
 from wdrip.models.base.text import abbreviate_list
-from wdrip.models.change.change import StageKind
-from wdrip.models.change.rotation import Rotation, with_trust
+from wdrip.models.change_state.change import StageKind
+from wdrip.models.change_state.rotation import Rotation, with_trust
 from wdrip.models.observation.cluster import MachineState, NodeState
 from wdrip.models.reconcile.decision import Act, Decision, Settled, Target, Wait
 from wdrip.models.reconcile.memory import MASTERS, Attempt, Outcome

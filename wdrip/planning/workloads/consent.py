@@ -4,7 +4,8 @@ from wdrip import names
 from wdrip.models.api.node_pool import NodePoolSpec
 from wdrip.models.base.text import MAX_TEXT_LENGTH, abbreviate_list, truncate_bytes
 from wdrip.models.observation.cluster import MachineState, NodeState, RetiredMachine
-from wdrip.models.observation.workload import DELETED_VOLUMES, NodeData
+from wdrip.models.observation.workload import DELETED_VOLUMES
+from wdrip.models.reconcile.local_data import NodeData
 
 Machine = MachineState | RetiredMachine
 

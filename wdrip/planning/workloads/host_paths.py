@@ -11,7 +11,8 @@ from collections.abc import Iterable
 from fnmatch import translate
 from functools import lru_cache
 
-from wdrip.models.observation.workload import LocalVolume, PodState
+from wdrip.models.observation.workload import PodState
+from wdrip.models.reconcile.local_data import LocalVolume
 
 _PARENTS = frozenset({"/", "/tmp", "/usr", "/usr/local", "/usr/share", "/var", "/var/lib", "/var/tmp"})
 """Agents mount these to inspect or set up the host. A directory below them can have data."""

@@ -8,7 +8,7 @@ from wdrip.models.api.node_pool import NodePoolSpec
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.cluster.local_data import MAX_NAMED_MACHINES, LocalData
 from wdrip.models.observation.cluster import MachineState, NodeState
-from wdrip.models.observation.workload import NodeData
+from wdrip.models.reconcile.local_data import NodeData
 from wdrip.planning.workloads.consent import may_destroy
 
 _MAX_NAMED_VOLUMES = 5

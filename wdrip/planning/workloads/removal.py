@@ -5,7 +5,8 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from types import MappingProxyType
 
-from wdrip.models.observation.workload import LocalVolume, NodeCapacity, PodState, Workload
+from wdrip.models.observation.workload import NodeCapacity, PodState, Workload
+from wdrip.models.reconcile.local_data import LocalVolume
 from wdrip.planning.workloads.layout import Layout, SimulatedNode
 from wdrip.planning.workloads.scheduling import (
     group_by_node,

@@ -14,7 +14,7 @@ from types import MappingProxyType
 from typing import Self
 
 from wdrip.models.api.node_pool import NodePoolSpec
-from wdrip.models.config.cluster import Kubernetes
+from wdrip.models.config.software import Kubernetes
 from wdrip.models.observation.workload import Amounts
 from wdrip.planning.workloads.scheduling import CPU, MEMORY
 

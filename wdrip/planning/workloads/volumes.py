@@ -5,14 +5,13 @@ from collections.abc import Iterable, Sequence
 from wdrip.models.observation.workload import (
     NODE_NAME,
     ZONE,
-    LocalVolume,
     NodeCapacity,
-    NodeData,
     PodState,
     Requirement,
     Selector,
     VolumeState,
 )
+from wdrip.models.reconcile.local_data import LocalVolume, NodeData
 from wdrip.planning.workloads.host_paths import find_directories
 from wdrip.planning.workloads.scheduling import needs_eviction, selects
 

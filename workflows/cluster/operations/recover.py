@@ -11,8 +11,8 @@ with workflow.unsafe.imports_passed_through():
     from wdrip import names
     from wdrip.failures import BACKUP_REFUSED, QUORUM_BACK, RECOVER_FAILED
     from wdrip.models.base.text import prepend_whole, truncate
-    from wdrip.models.change.change import ChangeStage
-    from wdrip.models.cluster.changes import start_rollback_window
+    from wdrip.models.change.transitions import start_rollback_window
+    from wdrip.models.change_state.change import ChangeStage
     from wdrip.models.cluster.record import Phase
     from wdrip.models.observation.addon import addons_unknown, recovery_unfinished
     from wdrip.models.recovery.plan import RECOVERED_FROM, Offer, OfferResponse, RecoverRequest, Stage

@@ -6,9 +6,9 @@ from typing import Any
 from activities.store.memory import write_memory
 from tests.world.networks import config_with
 from tests.world.stocked import PACKAGE
-from wdrip.models.change.change import Change, ChangeStage, StageKind
-from wdrip.models.change.template import Template
-from wdrip.models.cluster.changes import begin_change, finish_stage, record_for_action, stop_change
+from wdrip.models.change.transitions import begin_change, finish_stage, record_for_action, stop_change
+from wdrip.models.change_state.change import Change, ChangeStage, StageKind
+from wdrip.models.change_state.template import Template
 from wdrip.models.cluster.record import ClusterRecord, Endpoints
 from wdrip.models.package import PackageEntry
 from wdrip.models.reconcile.memory import Memory

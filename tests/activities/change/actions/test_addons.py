@@ -21,9 +21,9 @@ from tests.activities.change.actions.changes import (
 )
 from tests.world.addons import addon_item, addon_pod_item, crashing
 from wdrip.errors import PermanentError
-from wdrip.models.change.change import StageKind
-from wdrip.models.change.template import Template
-from wdrip.models.cluster.changes import stop_change
+from wdrip.models.change.transitions import stop_change
+from wdrip.models.change_state.change import StageKind
+from wdrip.models.change_state.template import Template
 
 
 def workload(kind, name, tag):

@@ -19,8 +19,8 @@ from tests.activities.change.actions.changes import (
 from tests.activities.scripted import node_item
 from tests.world.networks import config_with
 from wdrip.errors import PermanentError
-from wdrip.models.change.change import StageKind
-from wdrip.models.change.template import Template
+from wdrip.models.change_state.change import StageKind
+from wdrip.models.change_state.template import Template
 from wdrip.models.package import PackageIndex
 from wdrip.names import PACKAGE_INDEX_KEY
 

@@ -14,8 +14,8 @@ from tests.activities.scripted import ScriptedApi, node_item
 from tests.world.addons import addon_pod_item, crashing, proxy_config_map, proxy_daemon_set
 from wdrip.clients.kubernetes.objects.nodes import node_capacity
 from wdrip.errors import PermanentError, TemporaryError
-from wdrip.models.change.change import Change
-from wdrip.models.cluster.changes import begin_change, finish_stage, record_for_action, stop_change
+from wdrip.models.change.transitions import begin_change, finish_stage, record_for_action, stop_change
+from wdrip.models.change_state.change import Change
 from wdrip.planning.change.differences import with_value
 from wdrip.planning.change.proxy_mode import list_proxy_stages
 from wdrip.planning.change.proxy_objects import mode_of, parse_config

@@ -30,7 +30,7 @@ from tests.advice.follow import find_arguments
 from tests.world.networks import config_with
 from wdrip import names
 from wdrip.errors import InvalidInput, PermanentError
-from wdrip.models.change.template import Template, Transition
+from wdrip.models.change_state.template import Template, Transition
 from wdrip.nodes.api_server import ENCRYPTION_FILE
 from wdrip.nodes.kubeadm import dump_yaml
 from wdrip.store.keys.master_key import ensure_key

@@ -16,8 +16,8 @@ from tests.world.examples import NEW_IMAGE
 from tests.world.stocked import PACKAGE
 from wdrip import names
 from wdrip.clients.kubernetes.api import NODE_POOLS, NODES, PODS, ClusterApi
-from wdrip.models.change.change import ChangeStage, StageKind
-from wdrip.models.change.template import Template
+from wdrip.models.change_state.change import ChangeStage, StageKind
+from wdrip.models.change_state.template import Template
 from wdrip.models.cluster.record import Versions
 from wdrip.models.package import PackageManifest
 

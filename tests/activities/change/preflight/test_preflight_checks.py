@@ -21,8 +21,8 @@ from tests.world.plenty import Plenty
 from wdrip.clients.account import AccountLimits
 from wdrip.clients.kubernetes.api import PODS
 from wdrip.errors import InvalidInput
-from wdrip.models.apply.plan import ChangePlan, ChangeRequest
-from wdrip.models.change.template import Template
+from wdrip.models.change.plan import ChangePlan, ChangeRequest
+from wdrip.models.change_state.template import Template
 from wdrip.names import ANNOTATION_PAUSED
 from wdrip.planning.change.plan import with_findings
 from wdrip.planning.change.preflight.health import count_master_vcpus

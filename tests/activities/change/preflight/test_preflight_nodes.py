@@ -9,7 +9,7 @@ from tests.activities.change.actions.changes import NOW, hold
 from tests.activities.change.preflight.preflight_cluster import PreflightCluster, assert_finds
 from wdrip import names
 from wdrip.clients.ecs import InstanceType
-from wdrip.models.observation.workload import LocalVolume
+from wdrip.models.reconcile.local_data import LocalVolume
 from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.stored_memory import StoredMemory
 

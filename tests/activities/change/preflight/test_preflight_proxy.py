@@ -10,8 +10,8 @@ from tests.activities.change.preflight.preflight_cluster import (
 )
 from tests.world.addons import proxy_config_map, proxy_daemon_set
 from tests.world.examples import NEW_IMAGE
-from wdrip.models.change.proxy_switch import ProxySwitch
-from wdrip.models.change.template import Template
+from wdrip.models.change_state.proxy_switch import ProxySwitch
+from wdrip.models.change_state.template import Template
 
 DAEMON_SET = "/apis/apps/v1/namespaces/kube-system/daemonsets/kube-proxy"
 NEW_KERNEL, OLD_KERNEL = (

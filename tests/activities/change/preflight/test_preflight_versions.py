@@ -11,9 +11,9 @@ from tests.activities.change.preflight.preflight_cluster import (
 )
 from tests.wdrip.planning.change.upgrades import run_until
 from wdrip import names
-from wdrip.models.apply.plan import ChangePlan, ChangeRequest
-from wdrip.models.change.change import StageKind
-from wdrip.models.change.template import Template
+from wdrip.models.change.plan import ChangePlan, ChangeRequest
+from wdrip.models.change_state.change import StageKind
+from wdrip.models.change_state.template import Template
 from wdrip.models.cluster.digests import master_digest, worker_digest
 from wdrip.planning.change.preflight.arguments import check_new_kubelet_gates
 from wdrip.planning.change.preflight.scope import Scope

@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 from tests.world import planes
 from tests.world.stocked import minor_package
 from wdrip.models.api.node_pool import NodePoolSpec
-from wdrip.models.change.template import Template
+from wdrip.models.change_state.template import Template
 from wdrip.models.cluster.digests import DesiredSpecs, master_digest, worker_tag
 from wdrip.nodes import launcher
 from wdrip.nodes.operations import configure_pod_network

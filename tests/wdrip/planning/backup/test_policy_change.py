@@ -5,7 +5,7 @@ import json
 import pytest
 
 from tests.wdrip.planning.change.clusters import NOW, cluster
-from wdrip.models.change.template import Template
+from wdrip.models.change_state.template import Template
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.backup_policy import BackupPolicy, BackupTiers
 from wdrip.planning.backup.policy_change import shortens_retention

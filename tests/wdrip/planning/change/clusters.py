@@ -6,10 +6,10 @@ from typing import Any
 import yaml
 
 from tests.world.examples import CONFIG, with_version
-from wdrip.models.apply.plan import ChangePlan, ChangeRequest
 from wdrip.models.base.parsing import read_document
-from wdrip.models.change.change import Change, StageKind
-from wdrip.models.cluster.changes import begin_change, finish_stage, stop_change
+from wdrip.models.change.plan import ChangePlan, ChangeRequest
+from wdrip.models.change.transitions import begin_change, finish_stage, stop_change
+from wdrip.models.change_state.change import Change, StageKind
 from wdrip.models.cluster.record import ClusterRecord, Phase, Versions
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.package import PackageEntry, PackageVersions

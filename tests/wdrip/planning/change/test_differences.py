@@ -21,9 +21,9 @@ from tests.wdrip.planning.change.clusters import (
 from tests.wdrip.planning.change.upgrades import upgrading
 from wdrip.errors import InvalidInput
 from wdrip.models.api.node_pool import NodePoolSpec
-from wdrip.models.apply.plan import ChangeRequest, Effect
-from wdrip.models.change.change import StageKind
-from wdrip.models.cluster.changes import finish_stage, stop_change
+from wdrip.models.change.plan import ChangeRequest, Effect
+from wdrip.models.change.transitions import finish_stage, stop_change
+from wdrip.models.change_state.change import StageKind
 from wdrip.models.cluster.digests import master_digest, worker_tag
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.cluster import ClusterConfig

@@ -18,8 +18,8 @@ from wdrip import names
 from wdrip.models.api.node_pool import NodePoolSpec
 from wdrip.models.api.stored_objects import StoredObject, StoredObjects
 from wdrip.models.backup.index import BackupIndex
-from wdrip.models.change.change import StageKind
-from wdrip.models.cluster.changes import finish_stage, stop_change
+from wdrip.models.change.transitions import finish_stage, stop_change
+from wdrip.models.change_state.change import StageKind
 from wdrip.models.cluster.digests import worker_tag
 from wdrip.models.observation.cluster import ClusterObservation, NodePoolState
 from wdrip.models.reconcile.members import Health

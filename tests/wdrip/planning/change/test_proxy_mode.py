@@ -19,12 +19,13 @@ from tests.world.planned import PlannedCluster
 from wdrip import names
 from wdrip.errors import InvalidInput
 from wdrip.models.api.conditions import Reason
-from wdrip.models.apply.plan import ChangeRequest
-from wdrip.models.change.change import Change, ChangePhase, ChangeStage, StageKind
-from wdrip.models.cluster.changes import apply_step, begin_change, finish_stage, stop_change
+from wdrip.models.change.plan import ChangeRequest
+from wdrip.models.change.transitions import apply_step, begin_change, finish_stage, stop_change
+from wdrip.models.change_state.change import Change, ChangePhase, ChangeStage, StageKind
 from wdrip.models.cluster.digests import master_digest, worker_digest
-from wdrip.models.reconcile.decision import Act, StepKind, Wait
+from wdrip.models.reconcile.decision import Act, Wait
 from wdrip.models.reconcile.memory import Attempt, Outcome
+from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.change.plan import plan_request
 from wdrip.planning.change.proxy_mode import count_turns_left
 from wdrip.planning.change.sequencer import plan_stage

@@ -11,7 +11,7 @@ from activities.change.rehearsal import parse_inventory
 from starters.view.change import format_report
 from tests.world.stocked import PACKAGE
 from wdrip.errors import InvalidInput, PermanentError
-from wdrip.models.apply.rehearsal import MAX_FINDINGS
+from wdrip.models.change.rehearsal import MAX_FINDINGS
 from wdrip.models.cluster.record import Versions
 from wdrip.planning.change.rehearsal import judge_rehearsal, require_next_version
 

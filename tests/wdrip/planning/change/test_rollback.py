@@ -36,8 +36,8 @@ from wdrip import names
 from wdrip.errors import InvalidInput
 from wdrip.models.api.stored_objects import StoredObject, StoredObjects
 from wdrip.models.backup.index import BackupIndex, Quality
-from wdrip.models.change.change import ChangePhase, StageKind
-from wdrip.models.cluster.changes import apply_step, finish_stage, stop_change
+from wdrip.models.change.transitions import apply_step, finish_stage, stop_change
+from wdrip.models.change_state.change import ChangePhase, StageKind
 from wdrip.models.cluster.digests import master_digest, worker_digest
 from wdrip.models.observation.cluster import ClusterObservation
 from wdrip.models.reconcile.members import Health

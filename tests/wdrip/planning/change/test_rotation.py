@@ -16,11 +16,11 @@ from tests.wdrip.planning.change.clusters import (
     upgrade,
 )
 from wdrip.errors import InvalidInput
-from wdrip.models.apply.plan import ChangeRequest
-from wdrip.models.change.change import Change, StageKind
-from wdrip.models.change.rotation import RotationAction, RotationPhase
-from wdrip.models.change.template import Transition
-from wdrip.models.cluster.changes import begin_change, finish_stage, stop_change
+from wdrip.models.change.plan import ChangeRequest
+from wdrip.models.change.transitions import begin_change, finish_stage, stop_change
+from wdrip.models.change_state.change import Change, StageKind
+from wdrip.models.change_state.rotation import RotationAction, RotationPhase
+from wdrip.models.change_state.template import Transition
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.planning.change.plan import plan_request
 from wdrip.planning.change.rollback import plan_finalize

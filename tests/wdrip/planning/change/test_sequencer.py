@@ -7,13 +7,14 @@ import pytest
 from tests.wdrip.planning.change.clusters import NOW, V36, V37, cluster, upgrade
 from tests.world.planned import PlannedCluster
 from wdrip.models.api.conditions import Reason
-from wdrip.models.change.change import Change, ChangePhase, ChangeStage, StageKind
-from wdrip.models.cluster.changes import apply_step, begin_change, finish_stage, record_after_rollout
+from wdrip.models.change.transitions import apply_step, begin_change, finish_stage, record_after_rollout
+from wdrip.models.change_state.change import Change, ChangePhase, ChangeStage, StageKind
 from wdrip.models.cluster.digests import master_digest
 from wdrip.models.cluster.record import ClusterRecord
-from wdrip.models.reconcile.decision import Settled, StepKind, Wait
+from wdrip.models.reconcile.decision import Settled, Wait
 from wdrip.models.reconcile.memory import Attempt, Outcome
 from wdrip.models.reconcile.pause import Pause
+from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.change.sequencer import change_conditions
 from wdrip.planning.facts.symptoms import refresh_memory
 from wdrip.planning.reconcile.decide import decide

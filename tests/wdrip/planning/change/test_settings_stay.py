@@ -4,7 +4,7 @@ import pytest
 
 from tests.wdrip.planning.change.clusters import PACKAGES, V37, cluster, file
 from wdrip.errors import InvalidInput
-from wdrip.models.apply.plan import ChangeRequest
+from wdrip.models.change.plan import ChangeRequest
 from wdrip.planning.change.plan import plan_request
 
 WINDOW = {"schedule": "0 2 * * 6", "duration": "4h"}

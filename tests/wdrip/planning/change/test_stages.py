@@ -6,9 +6,9 @@ import pytest
 
 from tests.wdrip.planning.change.clusters import V36, apply, carry_out, cluster, kinds, package, upgrade
 from wdrip.errors import InvalidInput
-from wdrip.models.apply.plan import ChangePlan, ChangeRequest, PlannedPool
-from wdrip.models.change.change import StageKind
-from wdrip.models.change.findings import PreflightCheck, PreflightFinding, Severity
+from wdrip.models.change.plan import ChangePlan, ChangeRequest, PlannedPool
+from wdrip.models.change_state.change import StageKind
+from wdrip.models.change_state.findings import PreflightCheck, PreflightFinding, Severity
 from wdrip.models.config.optional_addon import METRICS_SERVER, NETWORK_POLICY
 from wdrip.planning.change.encryption_and_issuer import MAX_FORMER_ISSUERS, token_issuer
 from wdrip.planning.change.plan import require_well_formed, with_findings, with_plan_digest

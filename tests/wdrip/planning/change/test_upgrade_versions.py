@@ -19,7 +19,7 @@ from tests.wdrip.planning.change.clusters import (
     upgrade,
 )
 from wdrip.errors import InvalidInput
-from wdrip.models.apply.plan import ChangePlan, ChangeRequest
+from wdrip.models.change.plan import ChangePlan, ChangeRequest
 from wdrip.models.package import PackageEntry
 from wdrip.planning.change.plan import plan_request
 

@@ -5,10 +5,10 @@ from typing import Any
 from tests.wdrip.backup_entries import entry
 from tests.wdrip.planning.change.clusters import NOW, PACKAGES, V36, V37, apply, cluster, package, upgrade
 from wdrip import names
-from wdrip.models.apply.plan import ChangePlan
 from wdrip.models.backup.index import BackupEntry, Quality
-from wdrip.models.change.change import Change, StageKind
-from wdrip.models.cluster.changes import begin_change, finish_stage
+from wdrip.models.change.plan import ChangePlan
+from wdrip.models.change.transitions import begin_change, finish_stage
+from wdrip.models.change_state.change import Change, StageKind
 from wdrip.models.cluster.digests import master_digest, worker_digest
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import MachineState

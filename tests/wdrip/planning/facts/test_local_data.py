@@ -1,7 +1,7 @@
 """The memory of local data is bounded, and forgets nothing because something is missing from a list."""
 
 from tests.wdrip.planning.healing_helpers import pool_of
-from wdrip.models.observation.workload import LocalVolume, NodeData
+from wdrip.models.reconcile.local_data import LocalVolume, NodeData
 from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.facts.known_machines import retain_workers
 from wdrip.planning.facts.local_data import MAX_ABSENT, MAX_VOLUMES, update_local_data

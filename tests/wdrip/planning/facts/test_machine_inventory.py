@@ -12,8 +12,9 @@ from tests.world.planes import plane, record
 from wdrip import names
 from wdrip.models.cluster.record import MachineRecord
 from wdrip.models.observation.cluster import Discovery, Observed
-from wdrip.models.reconcile.decision import Act, Decision, StepKind, Wait
+from wdrip.models.reconcile.decision import Act, Decision, Wait
 from wdrip.models.reconcile.memory import Attempt, Memory, Outcome, pool_group
+from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.circuit_breakers import CONFIRM_GONE_AFTER
 from wdrip.planning.facts.known_machines import retain_workers
 from wdrip.planning.facts.machine_inventory import LookupResult, MachineInventory

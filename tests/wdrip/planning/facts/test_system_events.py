@@ -11,7 +11,8 @@ from tests.world.planned import RECORD, PlannedCluster
 from wdrip.models.api.node_pool import AutoscalingBounds
 from wdrip.models.base.event_kind import EventKind
 from wdrip.models.config.maintenance import MaintenanceWindow
-from wdrip.models.reconcile.decision import Act, QuorumLost, Settled, StepKind, Target
+from wdrip.models.reconcile.decision import Act, QuorumLost, Settled, Target
+from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.models.reconcile.system_events import SystemEvent, SystemEvents
 from wdrip.planning.events.problems import list_problems
 from wdrip.planning.facts.symptoms import refresh_memory

@@ -9,8 +9,9 @@ from tests.world.planes import config, plane
 from tests.world.planned import RECORD, PlannedCluster
 from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.cluster import ApiRead
-from wdrip.models.reconcile.decision import Act, StepKind, Target, Wait
+from wdrip.models.reconcile.decision import Act, Target, Wait
 from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
+from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.symptoms import refresh_memory
 from wdrip.planning.gates.backoff import MAX_PAUSE, MAX_REPEATS, Pacer, count_repeat, drop_finished_repeats
 from wdrip.planning.reconcile.decide import decide, plan_healing

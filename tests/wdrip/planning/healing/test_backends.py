@@ -6,8 +6,9 @@ import pytest
 
 from tests.wdrip.planning.masters.leased import DROPPED_AFTER, leased
 from tests.world.planes import plane
-from wdrip.models.reconcile.decision import Act, Settled, StepKind, Wait
+from wdrip.models.reconcile.decision import Act, Settled, Wait
 from wdrip.models.reconcile.members import Health
+from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.symptoms import refresh_memory
 from wdrip.planning.healing.outage import plan_control_plane
 

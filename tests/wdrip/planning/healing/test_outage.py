@@ -5,9 +5,10 @@ import pytest
 from tests.wdrip.planning.healing_helpers import ORDER, assert_converges, remediations
 from tests.world.planes import plane
 from tests.world.planned import PlannedCluster
-from wdrip.models.reconcile.decision import Act, QuorumLost, Settled, StepKind, Wait
+from wdrip.models.reconcile.decision import Act, QuorumLost, Settled, Wait
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Memory
+from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.symptoms import refresh_memory
 from wdrip.planning.reconcile.decide import plan_healing
 

@@ -8,8 +8,9 @@ from tests.wdrip.planning.pods_and_nodes import NOW
 from tests.wdrip.planning.pools.observations import ZONES, a_pool, attempt, machine, ready, removed, seen
 from tests.world.planes import plane
 from wdrip.models.api.conditions import Reason
-from wdrip.models.observation.workload import NodeData, NodeLoad, PoolObservation
+from wdrip.models.observation.workload import NodeLoad, PoolObservation
 from wdrip.models.reconcile.decision import Act, Settled
+from wdrip.models.reconcile.local_data import NodeData
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Memory, Outcome
 from wdrip.models.reconcile.step_kind import StepKind

@@ -9,8 +9,9 @@ from tests.wdrip.planning.healing_helpers import ORDER, last_wait, pool_of, reme
 from tests.world.machines import ZONES, Node
 from tests.world.planned import PlannedCluster
 from wdrip import names
-from wdrip.models.reconcile.decision import Settled, StepKind, Wait
+from wdrip.models.reconcile.decision import Settled, Wait
 from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
+from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.remediation import GRACE_PERIODS, REMEDIATIONS, UNHEALTHY_AFTER, next_remediation
 from wdrip.planning.facts.symptoms import refresh_memory
 

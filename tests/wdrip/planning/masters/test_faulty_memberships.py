@@ -9,7 +9,7 @@ import pytest
 from tests.wdrip.planning.healing_helpers import assert_converges
 from tests.world.machines import ZONES, Host
 from tests.world.planned import PlannedCluster
-from wdrip.models.reconcile.decision import StepKind
+from wdrip.models.reconcile.step_kind import StepKind
 
 
 @dataclass(frozen=True)

@@ -11,10 +11,11 @@ from tests.world.machines import ZONES
 from tests.world.planes import plane
 from tests.world.planned import PlannedCluster
 from wdrip.models.observation.cluster import MasterSetState
-from wdrip.models.reconcile.decision import Act, Settled, StepKind, Wait
+from wdrip.models.reconcile.decision import Act, Settled, Wait
 from wdrip.models.reconcile.master_replicas import check_replicas
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
+from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.symptoms import refresh_memory
 from wdrip.planning.masters.backup_first import SHORT_BACKUP_SECONDS
 from wdrip.planning.masters.scale import plan_masters

@@ -11,11 +11,12 @@ from tests.world.effects import Effects
 from tests.world.machines import Host
 from tests.world.planned import PlannedCluster
 from wdrip.models.api.conditions import Reason
-from wdrip.models.change.change import Change, ChangePhase, StageKind
-from wdrip.models.cluster.changes import apply_step, begin_change, finish_stage
+from wdrip.models.change.transitions import apply_step, begin_change, finish_stage
+from wdrip.models.change_state.change import Change, ChangePhase, StageKind
 from wdrip.models.cluster.record import ClusterRecord
-from wdrip.models.observation.workload import LocalVolume, NodeData
-from wdrip.models.reconcile.decision import Act, StepKind
+from wdrip.models.reconcile.decision import Act
+from wdrip.models.reconcile.local_data import LocalVolume, NodeData
+from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.models.reconcile.system_events import SystemEvent, SystemEvents
 from wdrip.planning.facts.symptoms import refresh_memory
 from wdrip.planning.masters.held import make_hold_tag

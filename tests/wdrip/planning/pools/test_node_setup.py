@@ -25,9 +25,10 @@ from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.cluster.digests import DesiredSpecs, tag_with_new_disk, worker_tag
 from wdrip.models.config.node_setup import NodeSetup
 from wdrip.models.observation.cluster import Observed
-from wdrip.models.observation.workload import NodeData, NodeTaint, PoolObservation
+from wdrip.models.observation.workload import NodeTaint, PoolObservation
 from wdrip.models.reconcile.cause import Cause
 from wdrip.models.reconcile.decision import Settled
+from wdrip.models.reconcile.local_data import NodeData
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Memory, Outcome, PoolMemory
 from wdrip.models.reconcile.step_kind import StepKind

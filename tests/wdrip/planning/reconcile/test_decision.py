@@ -5,16 +5,8 @@ from datetime import UTC, datetime
 import pytest
 from pydantic import TypeAdapter
 
-from wdrip.models.reconcile.decision import (
-    Act,
-    Decision,
-    QuorumLost,
-    Settled,
-    StepKind,
-    Target,
-    Wait,
-    first_of,
-)
+from wdrip.models.reconcile.decision import Act, Decision, QuorumLost, Settled, Target, Wait, first_of
+from wdrip.models.reconcile.step_kind import StepKind
 
 ACT = Act(step=StepKind.REBOOT, target=Target(instance_id="i-1"), reason="it is ill")
 OTHER = Act(step=StepKind.DRAIN, reason="another")

@@ -7,7 +7,8 @@ import pytest
 from tests.world.machines import Host
 from tests.world.planes import plane
 from tests.world.planned import PlannedCluster
-from wdrip.models.reconcile.decision import Act, StepKind, Target
+from wdrip.models.reconcile.decision import Act, Target
+from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.remediation import CONFIRM_AFTER, UNHEALTHY_AFTER
 from wdrip.planning.facts.symptoms import refresh_memory
 from wdrip.planning.reconcile.decide import why_preempted

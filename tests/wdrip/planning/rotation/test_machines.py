@@ -7,7 +7,7 @@ import pytest
 from tests.world.planned import NOW, RECORD, PlannedCluster
 from wdrip import names
 from wdrip.models.api.conditions import Reason
-from wdrip.models.change.rotation import Rotation, RotationPhase, Trust
+from wdrip.models.change_state.rotation import Rotation, RotationPhase, Trust
 from wdrip.models.reconcile.decision import Act, Settled, Target
 from wdrip.models.reconcile.memory import Attempt, Outcome
 from wdrip.models.reconcile.step_kind import StepKind

@@ -5,7 +5,7 @@ import pytest
 from wdrip.models.api.node_pool import NodePoolSpec
 from wdrip.models.base.text import MAX_TEXT_LENGTH
 from wdrip.models.observation.cluster import NodeState, RetiredMachine
-from wdrip.models.observation.workload import LocalVolume, NodeData
+from wdrip.models.reconcile.local_data import LocalVolume, NodeData
 from wdrip.planning.workloads.consent import describe_hold, may_destroy
 
 MACHINE = RetiredMachine(instance_id="i-1", node_name="192.168.0.1.i-1")

@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from wdrip.models.api.node_pool import NodePoolSpec
-from wdrip.models.config.cluster import Kubernetes
+from wdrip.models.config.software import Kubernetes
 from wdrip.planning.workloads.reservation import Reservation, compute_reserved, list_own_reservations
 
 MIB = 2**20

@@ -18,7 +18,8 @@ from tests.world.adversarial.neighbours.refusals import FINALIZER, Failure, Refu
 from tests.world.adversarial.neighbours.rules import SLOW_WORK_BOUND, SharedJudge
 from tests.world.adversarial.neighbours.running import count_running, count_stranded, find_down
 from tests.world.machines import Host
-from wdrip.models.reconcile.decision import StepKind, Wait
+from wdrip.models.reconcile.decision import Wait
+from wdrip.models.reconcile.step_kind import StepKind
 
 AUTOSCALED = "b"
 """The pool whose machines hold one pod of the Deployment `jobs` each. `POOL` has a fixed size."""

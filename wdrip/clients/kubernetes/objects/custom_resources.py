@@ -7,7 +7,7 @@ from wdrip.clients.kubernetes.objects.fields import Json, deleted_at, get_map, p
 from wdrip.errors import InvalidInput, SeveralInvalid
 from wdrip.models.api.node_pool import NodePoolSpec
 from wdrip.models.api.stored_objects import parse_replicas
-from wdrip.models.change.findings import Finding
+from wdrip.models.change_state.findings import Finding
 from wdrip.models.observation.cluster import CrdState, MasterSetState, NodePoolState
 from wdrip.models.observation.workload import EvictedWorkloads
 

@@ -8,7 +8,7 @@ from typing import Self
 
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.base.version import minor
-from wdrip.models.change.findings import Finding, Status, failed_if
+from wdrip.models.change_state.findings import Finding, Status, failed_if
 from wdrip.models.sandbox.dump import ApiResource
 from wdrip.planning.change.preflight.removals import REMOVED_APIS
 

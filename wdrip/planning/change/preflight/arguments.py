@@ -6,7 +6,7 @@ from types import MappingProxyType
 
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.base.version import minor
-from wdrip.models.change.findings import Finding, Status
+from wdrip.models.change_state.findings import Finding, Status
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.planning.change.preflight.removals import LOCKED_GATES, REMOVED_APIS, REMOVED_GATES
 from wdrip.planning.change.preflight.scope import Scope

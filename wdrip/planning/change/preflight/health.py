@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from wdrip import names
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.base.version import minor
-from wdrip.models.change.findings import Finding, Status, failed_if
+from wdrip.models.change_state.findings import Finding, Status, failed_if
 from wdrip.models.observation.cluster import MachineState
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.planning.change.preflight.nodes import NodeFacts

@@ -5,19 +5,19 @@ from dataclasses import dataclass, field
 
 from wdrip.models.api.node_pool import NodePoolSpec, Strategy
 from wdrip.models.base.text import abbreviate_list
-from wdrip.models.change.findings import Finding, Status, failed_if
+from wdrip.models.change_state.findings import Finding, Status, failed_if
 from wdrip.models.observation.cluster import MachineState
 from wdrip.models.observation.workload import (
     HOSTNAME,
     SAFE_TO_EVICT,
     Amounts,
     BudgetState,
-    LocalVolume,
     NodeCapacity,
     PodState,
     VolumeState,
     Workload,
 )
+from wdrip.models.reconcile.local_data import LocalVolume
 from wdrip.planning.facts import subscriptions
 from wdrip.planning.pools.drain import find_blocked_pods
 from wdrip.planning.workloads.removal import RemovalCost, StrandedPod, assess_removal

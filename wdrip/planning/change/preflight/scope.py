@@ -4,9 +4,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Self
 
-from wdrip.models.apply.plan import ChangePlan
 from wdrip.models.base.version import minor, parse_version
-from wdrip.models.change.change import ChangeStage, StageKind
+from wdrip.models.change.plan import ChangePlan
+from wdrip.models.change_state.change import ChangeStage, StageKind
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.package import PackageEntry

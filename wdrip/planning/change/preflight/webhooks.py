@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from wdrip.models.change.findings import Finding, Status, failed_if
+from wdrip.models.change_state.findings import Finding, Status, failed_if
 from wdrip.models.observation.workload import Selector
 from wdrip.planning.recovery.admission import Webhook
 from wdrip.planning.workloads.scheduling import selects

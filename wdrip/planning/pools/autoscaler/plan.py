@@ -15,13 +15,13 @@ from wdrip.models.observation.workload import (
     ZONE,
     BudgetState,
     NodeCapacity,
-    NodeData,
     PodState,
     PoolObservation,
     ScalingDecision,
     UnplacedPod,
     Workload,
 )
+from wdrip.models.reconcile.local_data import NodeData
 from wdrip.models.reconcile.memory import Memory, Outcome, PoolMemory, pool_group
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.control_plane import ControlPlane

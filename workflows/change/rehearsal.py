@@ -13,9 +13,9 @@ with workflow.unsafe.imports_passed_through():
     from activities.sandbox.dumps import SandboxDumps
     from activities.sandbox.tasks import RehearsalTask
     from wdrip import names
-    from wdrip.models.apply.rehearsal import RehearsalReport, RehearsalRequest
     from wdrip.models.backup.index import BackupEntry, BackupPurpose
     from wdrip.models.backup.requests import BackupRequest
+    from wdrip.models.change.rehearsal import RehearsalReport, RehearsalRequest
     from wdrip.models.cluster.reference import find_missing_field
     from wdrip.models.sandbox.drill import FullDrillRequest
     from wdrip.models.sandbox.dump import DumpRequest

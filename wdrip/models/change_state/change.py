@@ -7,8 +7,8 @@ from pydantic import Field
 
 from wdrip.models.base.stored import Stored, StoredEnum
 from wdrip.models.base.text import Text
-from wdrip.models.change.rotation import Trust
-from wdrip.models.change.template import Template
+from wdrip.models.change_state.rotation import Trust
+from wdrip.models.change_state.template import Template
 from wdrip.models.package import PackageEntry
 
 

@@ -2,11 +2,11 @@
 
 from datetime import datetime
 
-from wdrip.models.change.change import Change, ChangePhase, ChangeStage, StageKind
-from wdrip.models.change.proxy_switch import ProxySwitch
-from wdrip.models.change.rotation import with_trust
-from wdrip.models.change.template import Template
-from wdrip.models.change.way_back import ROLLBACK_WINDOW, Release, WayBack
+from wdrip.models.change_state.change import Change, ChangePhase, ChangeStage, StageKind
+from wdrip.models.change_state.proxy_switch import ProxySwitch
+from wdrip.models.change_state.rotation import with_trust
+from wdrip.models.change_state.template import Template
+from wdrip.models.change_state.way_back import ROLLBACK_WINDOW, Release, WayBack
 from wdrip.models.cluster.digests import untagged_specs
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.reconcile.decision import Act

@@ -8,10 +8,10 @@ from wdrip.errors import InvalidInput
 from wdrip.models.base.parsing import validate_as_user_input
 from wdrip.models.base.stored import StoredEnum
 from wdrip.models.base.text import Text
-from wdrip.models.change.change import ChangeStage
-from wdrip.models.change.findings import PreflightFinding
-from wdrip.models.change.rotation import RotationAction
-from wdrip.models.change.template import Template
+from wdrip.models.change_state.change import ChangeStage
+from wdrip.models.change_state.findings import PreflightFinding
+from wdrip.models.change_state.rotation import RotationAction
+from wdrip.models.change_state.template import Template
 from wdrip.models.cluster.local_data import LocalData
 from wdrip.models.cluster.record import ClusterKey
 from wdrip.models.cluster.reference import ClusterRef

@@ -1,1 +1,0 @@
-"""Requests to change or upgrade a running cluster, and their results."""

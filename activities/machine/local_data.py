@@ -1,6 +1,7 @@
 """Reading what runs on machines, and which data they hold."""
 
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 
 from activities.api.session import cluster_api
 from activities.machine.drain import read_pods
@@ -8,15 +9,18 @@ from activities.store.memory import read_memory
 from activities.support.clients import Clients
 from wdrip import names
 from wdrip.clients.kubernetes.api import REACH_SECONDS, ClusterApi
+from wdrip.clients.kubernetes.objects.custom_resources import node_pool_state
 from wdrip.clients.kubernetes.objects.fields import Json, get_map
 from wdrip.clients.kubernetes.objects.nodes import attachable_volumes, node_capacity
 from wdrip.clients.kubernetes.objects.pods import pod_state
 from wdrip.clients.kubernetes.objects.volumes import volume_states, with_volumes
 from wdrip.errors import WdripError
+from wdrip.models.api.node_pool import NodePoolSpec
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord
-from wdrip.models.observation.workload import Workload
+from wdrip.models.observation.cluster import NodeState
+from wdrip.models.observation.workload import LOST_VOLUMES, Workload
 from wdrip.models.reconcile.local_data import LocalVolume, NodeData
-from wdrip.models.reconcile.memory import Memory
+from wdrip.planning.facts.local_data import recall_unreadable
 from wdrip.planning.facts.topology import instance_of
 from wdrip.planning.workloads.host_paths import find_directories
 from wdrip.planning.workloads.scheduling import group_by_node
@@ -73,12 +77,14 @@ def read_node_data(api: ClusterApi, node: str, remembered: Sequence[LocalVolume]
 def read_cluster_data(clients: Clients, record: ClusterRecord, nodes: Iterable[str]) -> dict[str, NodeData]:
     """Read the local data of many machines with a few lists, by Node name. The Nodes need not exist.
 
-    If the cluster cannot be read, each machine has what was last seen on it. Raises no error of a client.
+    If the cluster cannot be read, each machine has what was last seen on it, and may have more. Raises no
+    error of a client.
     """
     try:
         memory = read_memory(clients, record.key).memory
-    except WdripError:
-        memory = Memory()
+    except WdripError as error:
+        # Nothing else knows where a pod that is gone has left data.
+        return dict.fromkeys(nodes, NodeData(unknown=str(error)))
     try:
         with cluster_api(clients, record) as api:
             api.check_health()
@@ -86,13 +92,24 @@ def read_cluster_data(clients: Clients, record: ClusterRecord, nodes: Iterable[s
             locations = locate_volumes(api) or VolumeLocations((), ())
             pods = group_by_node(map(pod_state, api.list_pods()))
     except WdripError:
-        never_joined = memory.machines.keys() - memory.joined
-        return {
-            node: NodeData() if instance_of(node) in never_joined else memory.recall_data(node)
-            for node in nodes
-        }
-    remembered = memory.local_data
-    return {node: locations.find_data(node, pods.get(node, ()), remembered.get(node, ())) for node in nodes}
+        return {node: recall_unreadable(memory, node) for node in nodes}
+    data = {}
+    for node in nodes:
+        found = locations.find_data(node, pods.get(node, ()), memory.local_data.get(node, ()))
+        data[node] = LOST_VOLUMES if not found.volumes and instance_of(node) in memory.lost_volumes else found
+    return data
+
+
+def read_consent(
+    clients: Clients, record: ClusterRecord
+) -> tuple[dict[str, NodeState], dict[str, NodePoolSpec]]:
+    """Return the Nodes and the pools' specs by name. Consent that cannot be read does not count."""
+    with suppress(WdripError), cluster_api(clients, record) as api:
+        api.check_health()
+        api.request_seconds = 2 * REACH_SECONDS
+        pools = {pool.name: pool.spec for pool in map(node_pool_state, api.node_pools())}
+        return {node.name: node for node in api.nodes()}, pools
+    return {}, {}
 
 
 def list_pods_with_data(api: ClusterApi, node: str) -> list[str]:

@@ -1,21 +1,17 @@
 """Reads the local data of the machines that a recovery replaces, while the old cluster still knows it."""
 
 from collections.abc import Sequence
-from contextlib import suppress
 
-from activities.api.session import cluster_api
-from activities.machine.local_data import read_cluster_data
+from activities.machine.local_data import read_cluster_data, read_consent
 from activities.store.memory import read_memory
 from activities.support.clients import Clients
-from wdrip.clients.kubernetes.api import REACH_SECONDS
-from wdrip.clients.kubernetes.objects.custom_resources import node_pool_state
 from wdrip.errors import WdripError
-from wdrip.models.api.node_pool import NodePoolSpec
 from wdrip.models.cluster.record import ClusterRecord
-from wdrip.models.observation.cluster import MachineState, NodeState
+from wdrip.models.observation.cluster import MachineState
 from wdrip.models.reconcile.local_data import NodeData
 from wdrip.models.recovery.plan import RecoveryPlan
-from wdrip.planning.recovery.local_data import shows_all_data, without_volumes
+from wdrip.planning.facts.local_data import recall_unreadable
+from wdrip.planning.recovery.local_data import shows_all_data, was_unreadable, without_volumes
 from wdrip.planning.workloads.consent import may_destroy
 
 
@@ -30,6 +26,7 @@ def read_protected_data(
     """Return the data of the machines that must not be destroyed, by instance id.
 
     live: ask the old API server. Without it, or if it does not respond, what was last seen counts.
+    In an outage that rules no data out, so only a recovery to the newest state deletes such a machine.
     """
     nodes = [machine.node_name for machine in machines]
     try:
@@ -40,6 +37,8 @@ def read_protected_data(
         return {one.instance_id: unknown for one in machines if not may_destroy(one, unknown, None)}
     if live and nodes:
         found = read_cluster_data(clients, record, nodes)
+    elif was_unreadable(plan):
+        found = {node: recall_unreadable(memory, node) for node in nodes}
     else:
         found = {node: memory.recall_data(node) for node in nodes}
     remaining = []
@@ -51,20 +50,9 @@ def read_protected_data(
             data = data.model_copy(update={"unknown": ""})
         if not may_destroy(machine, data, None):
             remaining.append((machine, data))
-    by_name, pools = _read_consent(clients, record) if live and remaining else ({}, {})
+    by_name, pools = read_consent(clients, record) if live and remaining else ({}, {})
     return {
         machine.instance_id: data
         for machine, data in remaining
         if not may_destroy(machine, data, by_name.get(machine.node_name), pools.get(machine.node_pool))
     }
-
-
-def _read_consent(
-    clients: Clients, record: ClusterRecord
-) -> tuple[dict[str, NodeState], dict[str, NodePoolSpec]]:
-    """Return the Nodes and the pools' specs by name. Consent that cannot be read does not count."""
-    with suppress(WdripError), cluster_api(clients, record) as api:
-        api.request_seconds = REACH_SECONDS
-        pools = {pool.name: pool.spec for pool in map(node_pool_state, api.node_pools())}
-        return {node.name: node for node in api.nodes()}, pools
-    return {}, {}

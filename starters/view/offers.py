@@ -93,7 +93,7 @@ def _describe_local_data(plan: RecoveryPlan) -> list[str]:
     elif lines:
         option = "; --delete-local-volumes deletes them with the volumes that are named here"
         held = "these machines are held: they stay stopped and billed until you release them"
-        lines.append(held + (option if plan.shown_volumes else ""))
+        lines.append(held + (option if any(plan.shown_volumes.values()) else ""))
     return lines
 
 

@@ -24,6 +24,7 @@ from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.stored_memory import StoredMemory
 from wdrip.models.reconcile.survey import Survey
 from wdrip.planning.change.stages import list_stages
+from wdrip.planning.masters.held import NODE_LOST
 
 
 class Cluster(PreflightCluster):
@@ -108,26 +109,34 @@ def test_digest_changes_with_the_volumes_and_not_with_their_pods(cluster):
     assert cluster.read().premises != shown
 
 
-def test_without_the_api_server_a_recent_memory_says_which_machines_have_data(cluster):
+def test_without_the_api_server_the_memory_names_data_and_rules_none_out(cluster):
     cluster.lose_api(timedelta(minutes=20), i_w1=DATABASE.volumes)
-    data = cluster.read()
-    assert (data.needs_consent, "claim shop/data-db-0" in data.losses[0]) == (["i-w1"], True)
-
-
-def test_an_old_memory_rules_no_data_out(cluster):
-    cluster.lose_api(timedelta(days=3), i_w1=DATABASE.volumes)
     known, *others = cluster.read().losses
     assert "claim shop/data-db-0 of pod db-0; more cannot be ruled out" in known
     assert ["local data cannot be ruled out" in loss for loss in others] == [True] * 4
+
+
+def test_machine_that_is_held_because_it_may_have_data_needs_consent(cluster):
+    tags = {names.TAG_ROLE: names.ROLE_RETIRED, names.TAG_HELD: NODE_LOST}
+    cluster.cloud.machines.tag_instances(["i-m2"], tags)
+    memory = Memory(lost_volumes=("i-w1",))
+    stored = StoredMemory(cluster_uid=cluster.record.uid, version=1, at=clock.now(), memory=memory)
+    write_memory(cluster.cloud, cluster.record.key, stored)
+    assert cluster.read().needs_consent == ["i-m2", "i-w1"]
+
+
+def test_no_data_is_ruled_out_while_the_memory_cannot_be_read(cluster, recovery):
+    recovery.objects[names.memory_key(cluster.record.name)] = b'{"version": "of a newer wdrip"}'
+    assert len(cluster.read().needs_consent) == 5
 
 
 def test_stopped_machine_of_a_recovery_is_named_and_released_without_node_and_api_server(cluster):
     cluster.cloud.machines.tag_instances(["i-w0"], {names.TAG_ROLE: names.ROLE_RETIRED})
     cluster.cloud.machines.stop_instance("i-w0", force=True)
     cluster.lose_api(timedelta(), i_w0=DATABASE.volumes)
-    assert cluster.read().losses == ["i-w0 (retired): claim shop/data-db-0 of pod db-0"]
+    assert cluster.read().losses[0].startswith("i-w0 (retired): claim shop/data-db-0 of pod db-0")
     cluster.release(cluster.workers[0])
-    assert (cluster.released(), cluster.read().needs_consent) == (["i-w0"], [])
+    assert (cluster.released(), cluster.read("i-w0").needs_consent) == (["i-w0"], [])
 
 
 def test_pool_does_not_consent_for_a_machine_from_before_a_recovery(cluster):

@@ -13,7 +13,6 @@ from tests.activities.scripted import pod_item
 from wdrip.errors import PermanentError
 from wdrip.models.api.conditions import Reason
 from wdrip.models.reconcile.decision import Settled
-from wdrip.models.reconcile.local_data import NodeData
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.models.reconcile.stored_memory import StoredMemory
 from wdrip.models.reconcile.system_events import SystemEvent, SystemEvents
@@ -119,8 +118,8 @@ def test_data_is_known_without_the_node_and_without_the_api_server(cluster):
     for failures in (0, 100):
         cluster.api.down = failures
         data = read_cluster_data(clients, record, [node, empty, "10.0.0.9.i-unseen"])
-        assert ([volume.describe() for volume in data[node].volumes], data[empty]) == ([DATA], NodeData())
-        assert bool(data["10.0.0.9.i-unseen"].unknown) == bool(failures)
+        assert ([volume.describe() for volume in data[node].volumes], data[empty].volumes) == ([DATA], ())
+        assert {bool(found.unknown) for found in data.values()} == {bool(failures)}
 
 
 def test_failed_read_still_names_the_remembered_data(cluster, monkeypatch):

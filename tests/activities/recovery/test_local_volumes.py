@@ -134,7 +134,7 @@ def test_after_a_lost_quorum_the_offer_names_what_was_last_seen(recovery):
     remember(recovery, {"i-m1": [VOLUME]})
     lose_quorum(recovery)
     assert make_offer(recovery, only_while_lost=True).local_volumes == ("claim default/data on i-m1",)
-    assert "unknown on i-m2, which are held" in make_offer(recovery, date=NEWEST).local_volumes[-1]
+    assert "unknown on i-m1, i-m2, which are held" in make_offer(recovery, date=NEWEST).local_volumes[-1]
 
 
 def test_consent_covers_no_volume_that_the_offer_has_no_room_to_name(recovery):
@@ -159,13 +159,22 @@ def test_machines_without_data_leave_nothing_behind(recovery, api, state):
     assert recover(recovery, make_offer(recovery, **state)) == {}
 
 
-@pytest.mark.parametrize(("was_seen", "state"), [(True, {}), (True, {"date": NEWEST}), (False, {})])
-def test_after_a_lost_quorum_machines_without_data_leave_nothing_behind(recovery, api, was_seen, state):
+@pytest.mark.parametrize("was_seen", [True, False])
+def test_after_a_lost_quorum_machines_without_data_leave_nothing_behind(recovery, api, was_seen):
     remember(recovery, {"i-m1": (), "i-m2": ()} if was_seen else {})
     lose_quorum(recovery)
-    plan = make_offer(recovery, only_while_lost=not state, **state)
+    plan = make_offer(recovery, only_while_lost=True)
     assert recover(recovery, plan, clear) == {}
     assert api.node_items == {}
+
+
+@pytest.mark.parametrize("is_retried", [False, True])
+def test_after_an_outage_an_earlier_state_holds_machines_that_were_last_seen_empty(recovery, is_retried):
+    lose_quorum(recovery)
+    plan = consent(make_offer(recovery, date=NEWEST))
+    if is_retried:
+        stop(recovery, plan)
+    assert recover(recovery, plan) == BOTH
 
 
 @pytest.mark.parametrize("known_to", ["the memory", "the restored state"])

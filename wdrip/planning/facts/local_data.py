@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable, Sequence
 
 from wdrip.models.observation.cluster import ClusterObservation
 from wdrip.models.observation.workload import PodState
-from wdrip.models.reconcile.local_data import LocalVolume
+from wdrip.models.reconcile.local_data import LocalVolume, NodeData
 from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.facts.topology import instance_of
 from wdrip.planning.workloads.host_paths import find_directories, is_job
@@ -53,6 +53,16 @@ def update_local_data(
     absent = [(node, volumes) for node, volumes in entries.items() if volumes and node not in present]
     # The absent ones come first, so that they stay in the order in which they disappeared.
     return dict(absent[-MAX_ABSENT:]) | present
+
+
+def recall_unreadable(memory: Memory, node: str) -> NodeData:
+    """Return the data of a machine whose cluster cannot be read.
+
+    The memory names data, but rules none out: a pod may have started since wdrip last looked.
+    """
+    if instance_of(node) in memory.machines and instance_of(node) not in memory.joined:
+        return NodeData(volumes=memory.local_data.get(node, ()))
+    return NodeData(volumes=memory.local_data.get(node, ()), unknown="the cluster cannot be read")
 
 
 def mark_restored(memory: Memory) -> dict[str, tuple[LocalVolume, ...]]:

@@ -24,7 +24,14 @@ def with_local_volumes(plan: RecoveryPlan, data: Mapping[str, NodeData]) -> Reco
     shown: dict[str, tuple[str, ...]] = {}
     for machine, volume in listed:
         shown[machine] = (*shown.get(machine, ()), _identify(volume))
+    # No consent releases these. An empty entry also tells the later stages: see `was_unreadable`.
+    shown |= dict.fromkeys(unknown[:MAX_LISTED_VOLUMES], ())
     return plan.model_copy(update={"local_volumes": tuple(map(truncate, lines)), "shown_volumes": shown})
+
+
+def was_unreadable(plan: RecoveryPlan) -> bool:
+    """True if the old cluster could not show its local data when the recovery was offered."""
+    return plan.only_while_lost or () in plan.shown_volumes.values()
 
 
 def without_volumes(data: NodeData, consented: Collection[str]) -> NodeData:

@@ -15,7 +15,7 @@ from activities.reconcile.status import StatusTask, write_status
 from activities.reconcile.tasks import Forget, PassTask, RecordChange, StepWatchTask
 from activities.store.index import read_stored_objects
 from activities.store.memory import LoadedMemory, read_memory, write_memory
-from activities.store.records import DOCUMENTS, read_record
+from activities.store.records import DOCUMENTS, lock_record, read_record
 from activities.support.clients import Clients
 from wdrip import names
 from wdrip.errors import TemporaryError, WdripError
@@ -83,14 +83,16 @@ class CloudAccess:
         return read_record(self._clients, cluster)
 
     def save_record(self, record: ClusterRecord, before: ClusterRecord) -> None:
-        _raise_if_cancelled()
-        stored = read_record(self._clients, before.key)
-        if (stored.revision, stored.updated, stored.pause) != (before.revision, before.updated, before.pause):
-            raise TemporaryError(f"the record of {record.name} was changed meanwhile")
         bucket = self._clients.bucket(record.provider)
         text = record.model_dump_json(by_alias=True, indent=2)
-        # Do not cache a failed write: the next pass must observe the change again, and retry.
-        DOCUMENTS.write(bucket, names.cluster_key(record.name), text.encode(), cache_on_failure=False)
+        with lock_record(record.uid):
+            _raise_if_cancelled()
+            # The cached copy would hide a newer record.
+            now = read_record(self._clients, before.key, fresh=True)
+            if (now.revision, now.updated, now.pause) != (before.revision, before.updated, before.pause):
+                raise TemporaryError(f"the record of {record.name} was changed meanwhile")
+            # Do not cache a failed write: the next pass must observe the change again, and retry.
+            DOCUMENTS.write(bucket, names.cluster_key(record.name), text.encode(), cache_on_failure=False)
 
     def memory(self, cluster: ClusterKey) -> LoadedMemory:
         return read_memory(self._clients, cluster)

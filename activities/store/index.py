@@ -7,7 +7,7 @@ from pydantic import ValidationError
 from temporalio import activity
 
 from activities.store.logs import remove_logs
-from activities.store.records import DOCUMENTS, read_record, require_owner
+from activities.store.records import DOCUMENTS, lock_record, read_record, require_owner
 from activities.support.clients import Clients
 from activities.tasks import OwnershipTask
 from wdrip import names
@@ -136,11 +136,12 @@ def is_own_entry(bucket: Bucket, record: ClusterRecord) -> bool:
 def _store_record(bucket: Bucket, record: ClusterRecord) -> Revision:
     """Write the cluster's index entry. See `Index.save_record`."""
     key = names.cluster_key(record.name)
-    content = require_own_entry(bucket, record)
-    stored = None if content is None else read_stored(ClusterRecord, content, key)
-    chosen = choose_record(stored, record)
-    if chosen is not stored:
-        bucket.put(key, _serialize(chosen))
+    with lock_record(record.uid):
+        content = require_own_entry(bucket, record)
+        stored = None if content is None else read_stored(ClusterRecord, content, key)
+        chosen = choose_record(stored, record)
+        if chosen is not stored:
+            bucket.put(key, _serialize(chosen))
     return chosen.revision
 
 

@@ -1,6 +1,6 @@
 """Reads a cluster's record through a cache, so that reconcile passes continue while the bucket is down."""
 
-from collections import OrderedDict
+from collections import OrderedDict, defaultdict
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
@@ -116,6 +116,10 @@ class Documents:
 DOCUMENTS = Documents()
 """This worker's cache, shared by all activities."""
 
+_RECORD_LOCKS = defaultdict[str, Lock](Lock)
+_LOCK_SECONDS = 2.0
+"""Short, so that a write which hangs does not hold up the passes."""
+
 _READ_AHEAD = ContextVar[dict[tuple[str, str], tuple[float, Document]]]("read_ahead")
 """When `read_ahead` has read for the running activity, and what, by bucket and key."""
 _READ_AHEAD_SECONDS = 1.0
@@ -171,6 +175,21 @@ def read_record(clients: Clients, cluster: ClusterKey, *, fresh: bool = False) -
         message = f"oss://{bucket.name}/{key} is older than the workflow's record of {cluster.name}"
         raise TemporaryError(message) if read_failed else RecordGoneError(message)
     return record
+
+
+@contextmanager
+def lock_record(uid: str) -> Iterator[None]:
+    """Keep this worker's other writers of a record out, from reading it until writing it.
+
+    OSS has no conditional overwrite. Raises TemporaryError if another write does not end in time.
+    """
+    lock = _RECORD_LOCKS[uid]
+    if not lock.acquire(timeout=_LOCK_SECONDS):
+        raise TemporaryError("another write of the cluster's record is still running")
+    try:
+        yield
+    finally:
+        lock.release()
 
 
 def require_owner(epoch: int, cluster: ClusterKey | ClusterRecord) -> None:

@@ -47,6 +47,7 @@ def entry(date: str, quality: Quality = Quality.SOUND, **changes: object) -> Bac
             "taken_at": moment(date),
             "member": "192.168.0.77.i-a",
             "uploaded_at": moment(date),
+            "purpose": "routine",
             "verdicts": verdicts,
             **changes,
         }

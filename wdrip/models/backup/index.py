@@ -52,6 +52,8 @@ class BackupPurpose(StoredEnum):
     """A user asked for it."""
     OPERATION = "operation"
     """It was taken for a risky operation, such as an upgrade, a rotation or a recovery."""
+    UNKNOWN = "unknown"
+    """wdrip 0.6.0 or earlier took it. A user may have asked for it, so it is retained as long."""
 
 
 class Verification(_Model):
@@ -157,7 +159,7 @@ class BackupEntry(SnapshotFacts):
     key_id: str = ""
     """Fingerprint of the key that encrypts the cluster's secrets; empty if unknown."""
     uploaded_at: AwareDatetime
-    purpose: BackupPurpose = BackupPurpose.ROUTINE
+    purpose: BackupPurpose = BackupPurpose.UNKNOWN
     verdicts: tuple[Verification, ...] = ()
     """The latest verification of each kind, oldest first. A drill also replaces the structure check."""
     second_copy: SecondCopy | None = Field(None, exclude_if=lambda copy: copy is None)

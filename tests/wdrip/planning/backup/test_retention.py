@@ -19,7 +19,7 @@ from wdrip.models.backup.index import (
     Quality,
 )
 from wdrip.models.config.backup_policy import BackupPolicy, BackupTiers
-from wdrip.planning.backup.retention import RetentionPlan, plan_retention
+from wdrip.planning.backup.retention import RetentionPlan, plan_retention, select_retained
 
 BEGIN = datetime(2021, 10, 1, tzinfo=UTC)
 
@@ -262,3 +262,10 @@ def test_a_month_of_rounds_leaves_the_last_of_each_hour_day_and_week() -> None:
         "20211024-2330",
         "20211017-2330",
     ]
+
+
+def test_a_backup_of_a_version_that_stored_no_purpose_stays_as_a_requested_one_does() -> None:
+    old = BackupEntry.model_validate_json(entry(date(0)).model_dump_json(exclude={"purpose"}))
+    policy = BackupPolicy(keep=1, tiers=NO_TIERS)
+    assert old.date in select_retained([entry(date(30 * 24 * 60)), old], policy)
+    assert old.date not in select_retained([entry(date(31 * 24 * 60)), old], policy)

@@ -8,9 +8,11 @@ from temporalio.exceptions import ApplicationError, FailureError
 
 with workflow.unsafe.imports_passed_through():
     from activities.backup.backups import Backups
-    from activities.tasks import BackupTask
+    from activities.backup.copies import Copies
+    from activities.tasks import BackupTask, CopyTask
     from wdrip.errors import InvalidInput
     from wdrip.failures import DELETE_FAILED
+    from wdrip.models.backup.index import BackupEntry
     from wdrip.models.cluster.local_data import LocalData
     from wdrip.models.cluster.operation import CLUSTER_AND_BACKUPS
     from wdrip.models.cluster.record import Phase
@@ -144,10 +146,21 @@ class DeleteOperation(LongOperation[DeleteRequest, Accepted]):
                     # A state that is only partly restored must not become the newest backup.
                     raise ApplicationError("the cluster is in the middle of a recovery")
                 entry = await run_activity(Backups.take_backup, task, info.title, info.deadline)
-                step.title = f"{info.title}: {entry.date}"
+                copy_failure = await self._copy_last_backup(entry) if entry.second_copy else ""
+                step.title = f"{info.title}: {entry.date}{' (not copied)' if copy_failure else ''}"
         except FailureError as error:
             return f"no last backup could be taken: {describe_failure(error)}"
-        return f"the last backup is {entry.date}"
+        return f"the last backup is {entry.date}{copy_failure}"
+
+    async def _copy_last_backup(self, entry: BackupEntry) -> str:
+        """Make the second copy now, because that needs a master. Return a note if it fails."""
+        task = CopyTask(cluster=self.cluster.record.key.any_copy, date=entry.date)
+        summary = f"Copy backup {entry.date} into the second bucket"
+        try:
+            await run_activity(Copies.copy_backup, task, summary, teardown.LAST_BACKUP.deadline)
+        except FailureError as error:
+            return f", which has no second copy: {describe_failure(error)}"
+        return ""
 
     async def _mark_deleting(self) -> None:
         self.cluster.update_record(phase=Phase.DELETING)

@@ -7,6 +7,7 @@ from wdrip import names
 from wdrip.clients.errors import ImmutableError
 from wdrip.clients.oss import Bucket
 from wdrip.models.backup.last_recovery import LastRecovery, RestoredState, last_recovery_key
+from wdrip.nodes.backup_operations import REVISION_BUMP
 from wdrip.store.backups import BackupStore
 
 
@@ -23,6 +24,7 @@ def remember_recovery(bucket: Bucket, task: StageCall) -> None:
     is_repeated = last.restored is not None and backup.date <= last.restored.replaced_until
     if task.last_changes and not is_repeated:
         revision, time = task.last_changes.revision, task.last_changes.time
+    has_later_changes = task.last_changes is not None and task.last_changes.revision > revision
     restored = RestoredState(
         attempt_id=task.attempt_id,
         source=backup.name,
@@ -31,6 +33,8 @@ def remember_recovery(bucket: Bucket, task: StageCall) -> None:
         revision=revision,
         time=time,
         replaced_until=max(dates, default=""),
+        raised_revision=task.plan.highest_revision + REVISION_BUMP,
+        has_later_changes=has_later_changes,
     )
     if point is not None:
         # An earlier replay that failed must not keep the next recovery from repeating this one.

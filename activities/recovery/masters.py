@@ -49,8 +49,8 @@ _NODES_PER_COMMAND = 100
 
 
 def _describe_member(task: StageCall) -> backups.NewMember:
-    machine, last = task.node.machine, task.plan.point or task.backup
-    return backups.NewMember(machine.node_name, machine.private_ip, task.attempt_id, last.revision)
+    machine, revision = task.node.machine, task.plan.highest_revision
+    return backups.NewMember(machine.node_name, machine.private_ip, task.attempt_id, revision)
 
 
 class RecoveryMasters(ActivityGroup):

@@ -38,6 +38,7 @@ from wdrip.planning.recovery.approval import decide_auto_approval
 from wdrip.planning.recovery.local_data import with_local_volumes
 from wdrip.planning.recovery.plan import (
     as_repeated,
+    find_seen_revision,
     has_unreadable_deltas,
     plan_recovery,
     require_transfer_target,
@@ -97,7 +98,13 @@ class RecoveryOffers(ActivityGroup):
         store.hold(plan.backup.date, "offer")
         if sizes.choice is SizesChoice.BACKUP and plan.in_place:
             plan = plan.with_doubt(doubts.describe_withdrawn_consent(at_backup, current))
-        plan = plan.model_copy(update={"sizes": sizes, "newest": task.request.is_for_newest})
+        own = BackupStore(store.bucket, record.name)
+        seen = find_seen_revision(
+            task.last_revision, own.index().of_cluster(record.uid), own.last_recovery(record.uid).restored
+        )
+        plan = plan.model_copy(
+            update={"sizes": sizes, "newest": task.request.is_for_newest, "seen_revision": seen}
+        )
         return with_last_changes(self._add_source_details(self._add_local_volumes(plan, record), record))
 
     def _repeat_recovery(
@@ -117,6 +124,7 @@ class RecoveryOffers(ActivityGroup):
                 f"{error}. `--backup DATE` restores a backup from before that recovery, which can bring back "
                 "what the recovery undid"
             ) from error
+        plan = plan.with_doubt(doubts.describe_later_changes(restored))
         return as_repeated(plan, is_backed_up=not task.request.source)
 
     def _describe_unsaved_data(self, task: OfferTask, record: ClusterRecord, plan: RecoveryPlan) -> str:

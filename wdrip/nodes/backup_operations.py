@@ -215,7 +215,7 @@ def restore_etcd(
     DOWNLOAD_FAILED, WRONG_KEY or SNAPSHOT_CORRUPTED.
 
     cluster_token: must be new, so that no old member joins this cluster.
-    last_revision: the last revision that will be replayed, if any. The revision is raised from there.
+    last_revision: the highest one that will be replayed or that clients saw. The revision is raised from it.
     """
     return render(
         "restore-etcd",

@@ -14,7 +14,9 @@ from activities.backup.drills import Drills
 from activities.backup.snapshots import Snapshots
 from activities.recovery import deltas
 from activities.recovery.identity import RecoveryIdentity
+from activities.recovery.last_recovery import remember_recovery
 from activities.recovery.masters import RecoveryMasters
+from activities.runtime.stage_activity import StageCall
 from activities.tasks import VerifyTask
 from starters.view.offers import describe_plan
 from tests.activities.backup.harness import store_members
@@ -90,6 +92,20 @@ def test_the_last_edit_before_the_time_is_replayed(recovery, keys, uploads, at, 
     assert f"WDRIP_BUMP={REVISION_BUMP + edit}\n" in recovery.script("restore-etcd")
     assert replayed_values(*uploads) == [b"edit %d" % edit]
     assert not [key for key in recovery.objects if key.endswith(".enc")]
+
+
+@pytest.mark.parametrize("evidence", ["backup", "observation", "last recovery"])
+def test_a_snapshot_from_before_a_recovery_gets_a_revision_above_the_recovered_ones(recovery, evidence):
+    recovery.back_up(OLDER, revision=100)
+    seen = 100 + REVISION_BUMP
+    if evidence == "backup":
+        recovery.back_up(NEWEST, revision=seen)
+    if evidence == "last recovery":
+        first = StageCall(recovery.record, make_offer(recovery, date=OLDER), "first", None)
+        remember_recovery(recovery.cloud.oss, first)
+    observed = seen if evidence == "observation" else None
+    restore(recovery, make_offer(recovery, date=OLDER, last_revision=observed))
+    assert f"WDRIP_BUMP={2 * REVISION_BUMP}\n" in recovery.script("restore-etcd")
 
 
 def test_a_date_means_the_snapshot_and_deltas_add_no_field_that_earlier_versions_reject(recovery, keys):

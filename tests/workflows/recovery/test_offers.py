@@ -256,3 +256,16 @@ async def test_a_second_recovery_deletes_what_the_first_has_left_if_it_can_still
 
     task = await read_retirement(stage)
     assert ("i-first" in task.instance_ids, task.in_place) == (is_kept, not source)
+
+
+async def test_a_second_recovery_that_is_in_doubt_holds_what_the_first_has_left(stage: Stage) -> None:
+    """Only their disks may have the last changes that the first recovery took."""
+    state = prepare(stage)
+    state.retiring = MachinesToRetire(attempt_id="first", instance_ids=("i-first",))
+    offer = make_offer(stage, RecoverRequest())
+    plan = offer.plan.with_doubt("no backup or delta has the last changes")
+    state.offer = offer.model_copy(update={"approved_by": "a test", "plan": plan})
+    state.begin("recover", Phase.RECOVERING)
+    await start(stage, state)
+
+    assert "i-first" not in (await read_retirement(stage)).instance_ids

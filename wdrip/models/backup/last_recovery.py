@@ -21,6 +21,10 @@ class RestoredState(Stored):
     """When etcd had this state."""
     replaced_until: str
     """The recovered cluster's backups up to this date have the state that the recovery replaced."""
+    raised_revision: int = 0
+    """The revision at which the recovered etcd began, if its version can skip revisions."""
+    has_later_changes: bool = False
+    """True if the recovery also took changes from the master of an earlier one, which was never backed up."""
 
 
 class LastRecovery(Stored):

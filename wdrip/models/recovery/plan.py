@@ -183,6 +183,13 @@ class RecoveryPlan(_Model):
     """The time that the user asked for, if any."""
     newest: bool = False
     """True if the newest state was asked for, and not a particular backup or time."""
+    seen_revision: int = 0
+    """The highest revision that the target's etcd is known to have had."""
+
+    @property
+    def highest_revision(self) -> int:
+        """The revision from which the restored etcd's is raised, so that it exceeds all that clients saw."""
+        return max((self.point or self.backup).revision, self.seen_revision)
 
     @property
     def point(self) -> PointInTime | None:

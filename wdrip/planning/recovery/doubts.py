@@ -52,6 +52,12 @@ def describe_unasked_masters(refusal: str) -> str:
     return refusal and f"the old masters may have newer data, and were not backed up: {refusal}"
 
 
+def describe_later_changes(restored: RestoredState) -> str:
+    """Say that the state of the last recovery cannot be restored completely."""
+    doubt = "the last recovery also took changes from its old masters, which no backup or delta has"
+    return doubt if restored.has_later_changes else ""
+
+
 def describe_recovered_before(plan: RecoveryPlan, index: BackupIndex, restored: RestoredState | None) -> str:
     """Say that the target already continues the earlier cluster of its name, and so has the newer state.
 

@@ -13,6 +13,7 @@ from pydantic import ValidationError
 
 from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.backup.index import BackupEntry, BackupIndex, Quality
+from wdrip.models.backup.last_recovery import RestoredState
 from wdrip.models.backup.timeline import PointInTime
 from wdrip.models.base.times import describe_duration
 from wdrip.models.base.version import minor
@@ -335,6 +336,16 @@ def as_repeated(plan: RecoveryPlan, *, is_backed_up: bool) -> RecoveryPlan:
     reason = "no good backup has followed the last recovery, so the state that it restored is used again"
     steps = tuple(stage for stage in plan.steps if stage is not Stage.BACK_UP_TARGET or not is_backed_up)
     return plan.model_copy(update={"refused": (reason, *plan.refused), "steps": steps})
+
+
+def find_seen_revision(observed: int | None, own: BackupIndex, restored: RestoredState | None) -> int:
+    """Return the highest revision that a cluster's etcd is known to have had.
+
+    Each recovery skips revisions, so the backup that is restored may be far below it.
+    own: the cluster's backups. restored: its last recovery.
+    """
+    raised = restored.raised_revision if restored else 0
+    return max(observed or 0, raised, *(entry.revision for entry in own.entries))
 
 
 def changes_version(plan: RecoveryPlan) -> bool:

@@ -132,7 +132,8 @@ class RecoverOperation(LongOperation[RecoverRequest, OfferResponse]):
         plan, previous = self._offer.plan, self.state.retiring
         ids, consented = result.old, plan.consented_volumes
         # Another cluster's objects cannot complete the check of a recovery in place. Its machines are held.
-        if previous is not None and (plan.in_place or not previous.in_place):
+        # So they are after a doubt: only their disks may have the last changes that the other recovery took.
+        if previous is not None and not plan.doubts and (plan.in_place or not previous.in_place):
             ids, consented = (*previous.instance_ids, *ids), previous.consented | consented
         return MachinesToRetire(
             attempt_id=attempt_id, instance_ids=ids, in_place=plan.in_place, consented=consented

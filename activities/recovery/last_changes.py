@@ -2,12 +2,14 @@
 
 The first pass copies most of them while the old masters still serve. The second pass fences the old masters
 by stopping their API servers, and copies the rest. etcd keeps running, so that it can still be read.
+If the first pass has found no quorum, the second one also starts the masters and members that are stopped.
 """
 
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from datetime import datetime, timedelta
 from functools import partial
+from itertools import compress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from time import monotonic
@@ -32,7 +34,7 @@ from activities.support.waiting import pause
 from wdrip import names
 from wdrip.clients.ecs import EcsClient
 from wdrip.clients.kubernetes.api import REACH_SECONDS
-from wdrip.errors import PermanentError, TemporaryError, WdripError
+from wdrip.errors import InvalidInput, PermanentError, TemporaryError, WdripError
 from wdrip.models.observation.cluster import MachineState
 from wdrip.models.recovery.last_changes import LastChanges, OldMember
 from wdrip.models.recovery.plan import format_same_recovery
@@ -40,7 +42,7 @@ from wdrip.nodes import last_changes as operations
 from wdrip.nodes.backup_operations import parse_uploaded_parts
 from wdrip.nodes.launcher import NodeOperation
 from wdrip.nodes.replay import replay_changes
-from wdrip.planning.backup.last_changes import choose_source, list_trusted_members
+from wdrip.planning.backup.last_changes import choose_source, demote_outdated, list_trusted_members
 from wdrip.store.last_changes import read_exported_changes
 
 ATTEMPTS = 5
@@ -48,6 +50,9 @@ ATTEMPTS = 5
 
 QUERY_SECONDS = 40
 """How long a master may take to stop its API server and to await an election."""
+
+BOOT_SECONDS = 90
+"""How long a stopped master may take until it runs commands. After that, it counts as unreadable."""
 
 UNFENCE_TIMEOUT = timedelta(minutes=2)
 """How long a master may take to start the rollback's command. It may just have been started."""
@@ -72,7 +77,7 @@ class RecoveryLastChanges(ActivityGroup):
         Raises PermanentError if they have changes that cannot be copied.
         """
         with _advising_planned_state(task):
-            masters = self._list_running_masters(task)
+            masters, stopped = self._list_masters(task), self._list_masters(task, "Stopped")
             reports, is_serving = run_both(
                 partial(self._inspect, task, masters), lambda: bool(masters) and self._is_serving(task)
             )
@@ -84,6 +89,7 @@ class RecoveryLastChanges(ActivityGroup):
                 time=point.time if point else task.backup.taken_at,
                 answered=tuple(master.instance_id for master in reports.answered),
                 silent=tuple(master.instance_id for master in masters if master not in reports.answered),
+                stopped=() if reports.has_quorum else tuple(master.instance_id for master in stopped),
             )
             return self._copy(task, planned, reports, task.backup.taken_at)
 
@@ -92,7 +98,11 @@ class RecoveryLastChanges(ActivityGroup):
         """Stop the old API servers, and copy the changes since `catch_up`. Raises as `catch_up` does."""
         reached = _require_caught_up(task)
         with _advising_planned_state(task):
-            reports = self._fence(task, reached)
+            boots = [partial(_boot, self._ecs(task), instance_id) for instance_id in reached.stopped]
+            booted = compress(reached.stopped, run_parallel(boots, len(boots)))
+            reports = self._fence(task, reached, [*reached.answered, *booted])
+            if not reached.has_quorum:
+                reports = reports._replace(members=demote_outdated(reports.members, reached.revision))
             read_at = reached.time if reached.has_quorum else task.backup.taken_at
             # If the masters are gone by now, the result must not claim to have all their changes.
             incomplete = reached.model_copy(update={"source": "", "has_quorum": False})
@@ -115,19 +125,19 @@ class RecoveryLastChanges(ActivityGroup):
                 ecs.reboot_instance(instance_id, force=True)
 
         # A machine that starts is no longer fenced.
-        running = _select(self._list_running_masters(task), reached.answered)
+        running = _select(self._list_masters(task), [*reached.answered, *reached.stopped])
         calls = [partial(unfence, master.instance_id) for master in running]
         calls.append(partial(start_machines, ecs, task.record, [*reached.answered, *reached.silent]))
         run_parallel(calls, len(calls))
 
-    def _fence(self, task: StageCall, reached: LastChanges) -> _Reports:
+    def _fence(self, task: StageCall, reached: LastChanges, answered: Collection[str]) -> _Reports:
         """Make every old master refuse writes, and return what those that still run report afterwards.
 
         A master that runs no commands may still serve. While etcd has a quorum, its machine is stopped. That
         happens first, so that the other masters serve for as long as it takes.
         """
-        running = self._list_running_masters(task)
-        reachable, has_quorum = _select(running, reached.answered), reached.has_quorum
+        running = self._list_masters(task)
+        reachable, has_quorum = _select(running, answered), reached.has_quorum
         while True:
             if has_quorum and reachable and len(reachable) < len(running):
                 unreachable = [master.instance_id for master in running if master not in reachable]
@@ -152,7 +162,11 @@ class RecoveryLastChanges(ActivityGroup):
 
         def ask(master: MachineState) -> tuple[bool, OldMember | None]:
             operation = operations.inspect_old_master(
-                master.private_ip, fence=fence, expects_quorum=expects_quorum
+                master.private_ip,
+                fence=fence,
+                expects_quorum=expects_quorum,
+                # Only behind the fence, so that the old cluster does not come back during the recovery.
+                starts_member=bool(fence) and not expects_quorum,
             )
             output = _query(ecs, master.instance_id, operation)
             return output is not None, operations.parse_member(output or "", master, clock.now())
@@ -240,15 +254,32 @@ class RecoveryLastChanges(ActivityGroup):
             return False
         return True
 
-    def _list_running_masters(self, task: StageCall) -> list[MachineState]:
+    def _list_masters(self, task: StageCall, status: str = "Running") -> list[MachineState]:
         return [
             machine
             for machine in machines_in_service(self._ecs(task), task.record)
-            if machine.role == names.ROLE_MASTER and machine.status == "Running"
+            if machine.role == names.ROLE_MASTER and machine.status == status
         ]
 
     def _ecs(self, task: StageCall) -> EcsClient:
         return self._clients.ecs(task.record.provider)
+
+
+def _boot(ecs: EcsClient, instance_id: str) -> bool:
+    """Start the machine if it is stopped, and return whether it accepts commands within BOOT_SECONDS."""
+    deadline = monotonic() + BOOT_SECONDS
+    with suppress(PermanentError, InvalidInput):
+        while monotonic() < deadline:
+            with suppress(TemporaryError):
+                instance = ecs.instance(instance_id)
+                if instance is None:
+                    return False
+                if instance.status == "Stopped":
+                    ecs.start_instance(instance_id)
+                elif instance.status == "Running" and ecs.assistant_ready(instance_id):
+                    return True
+            pause(0.5)
+    return False
 
 
 def _query(ecs: EcsClient, instance_id: str, operation: NodeOperation) -> str | None:

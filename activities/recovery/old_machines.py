@@ -73,7 +73,9 @@ class OldMachines(ActivityGroup):
         old = _list_machines_to_stop(ecs, task)
         ids = [machine.instance_id for machine in old]
         has_begun_retiring = any(_is_retired_by(machine, task.attempt_id) for machine in old)
-        if task.plan.only_while_lost and not has_begun_retiring:
+        # The recovery may have started the members itself. They are fenced, and it has all their writes.
+        has_all_changes = task.last_changes is not None and task.last_changes.has_quorum
+        if task.plan.only_while_lost and not has_begun_retiring and not has_all_changes:
             # The previous stage checked this too, but the Temporal worker may have been down since then.
             _require_quorum_lost(self._clients, record)
         _extend_holds(ecs, task)

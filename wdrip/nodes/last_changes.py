@@ -16,6 +16,7 @@ _PART_BYTES = 4 * 1024**3
 """Together, the parts have room for etcd's largest database."""
 
 _ELECTION_SECONDS = 10
+_START_SECONDS = 10
 
 _MEMBER = re.compile(r"^wdrip-member ([0-9a-f]+) (\d+) (true|false) (\d+)$", re.MULTILINE)
 _CHANGES = re.compile(r"^wdrip-changes (\{.*\})$", re.MULTILINE)
@@ -30,16 +31,24 @@ class ExportedChanges(ObjectFacts):
     """True if the file lists all keys in order, rather than events. Unchanged keys have no value."""
 
 
-def inspect_old_master(ip: str, *, fence: str = "", expects_quorum: bool = False) -> NodeOperation:
+def inspect_old_master(
+    ip: str, *, fence: str = "", expects_quorum: bool = False, starts_member: bool = False
+) -> NodeOperation:
     """Print the state of the master's etcd member, which `parse_member` reads.
 
     fence: a recovery's attempt id. If given, the master's API server and kubelet are stopped first.
     expects_quorum: wait for an election, if the member has no leader.
+    starts_member: start the member if it is stopped and still has its data.
     """
-    seconds = _ELECTION_SECONDS if expects_quorum else 0
     return render(
         "fence-api-server" if fence else "inspect-old-master",
-        {"IP": ip, "FENCE": fence, "QUORUM_SECONDS": str(seconds), "PREFIX": ""},
+        {
+            "IP": ip,
+            "FENCE": fence,
+            "QUORUM_SECONDS": str(_ELECTION_SECONDS if expects_quorum else 0),
+            "START_SECONDS": str(_START_SECONDS if starts_member else 0),
+            "PREFIX": "",
+        },
         script="inspect-old-master",
         parts=("etcd", "checkpoints"),
         caches_success=False,

@@ -174,8 +174,46 @@ def test_a_survivor_without_a_quorum_is_read_and_waits_for_no_other_master(old, 
     assert "i-1 had no later ones" in result.describe()
 
 
-def test_masters_that_are_gone_cost_no_command_and_the_result_says_what_was_restored(old, recovery):
+@pytest.mark.parametrize("masters", [["i-1"], ["i-1", "i-2", "i-3"]], ids=["one master", "three masters"])
+def test_stopped_masters_are_started_fenced_and_read(old, recovery, masters):
+    old.add(*masters, status="Stopped")
+    assert old.run("catch_up").source == ""
+    caught_up = old.task
+
+    assert old.run("take_last_changes").has_quorum
+    assert (old.replayed, old.ran(FENCE)) == ([b"/101", b"/102"], masters)
+    assert "WDRIP_START_SECONDS=10\n" in recovery.script(FENCE)
+
+    old.task = caught_up
+    old.run("unfence_old_masters")
+    assert old.ran("unfence-api-server") == masters
+
+
+def test_a_stopped_master_is_left_alone_if_the_others_have_a_quorum(old, recovery):
+    old.add("i-1", "i-2")
+    old.add("i-3", status="Stopped")
+    assert old.recover().has_quorum
+    assert recovery.machine("i-3") == (names.ROLE_MASTER, "Stopped")
+    assert "WDRIP_START_SECONDS=0\n" in recovery.script(FENCE)
+
+
+def test_a_stopped_master_with_older_data_does_not_end_the_recovery(old):
     old.add("i-1", status="Stopped")
+    old.revision = 50
+    result = old.recover()
+    assert (result.revision, result.source, result.has_quorum, old.replayed) == (100, "i-1", False, [])
+
+
+def test_a_stopped_master_that_does_not_boot_does_not_end_the_recovery(old, recovery, monkeypatch):
+    monkeypatch.setattr(last_changes, "BOOT_SECONDS", 0.05)
+    old.add("i-1", status="Stopped")
+    old.machines.hung.add("i-1")
+    assert (old.recover().source, recovery.operations()) == ("", [])
+
+
+def test_masters_that_cannot_start_cost_no_command_and_the_result_says_what_was_restored(old, recovery):
+    old.add("i-1", status="Stopped")
+    old.machines.sold.add("i-1")
     result = old.recover()
     assert recovery.operations() == []
     time = f"{old.task.backup.taken_at:%Y-%m-%d %H:%M:%S}"
@@ -268,3 +306,13 @@ def test_last_changes_that_no_delta_has_are_not_dropped_silently(recovery):
     stage = StageCall(recovery.record, make_offer(recovery), "first", None, last_changes=changes)
     remember_recovery(recovery.cloud.oss, stage)
     assert "restored revision 205" in make_offer(recovery).doubts[0]
+
+
+@pytest.mark.parametrize(("taken", "is_doubt"), [(200, False), (1_000_000_300, True)])
+def test_the_last_changes_of_a_repeated_recovery_are_not_dropped_silently(recovery, taken, is_doubt):
+    recovery.back_up(NEWEST, revision=200)
+    for attempt, revision in (("first", 200), ("second", taken)):
+        changes = LastChanges(revision=revision, time=after(40))
+        stage = StageCall(recovery.record, make_offer(recovery), attempt, None, last_changes=changes)
+        remember_recovery(recovery.cloud.oss, stage)
+    assert ("no backup or delta" in " ".join(make_offer(recovery).doubts)) is is_doubt

@@ -17,6 +17,7 @@ from wdrip import names
 from wdrip.clients.oss import ObjectContent
 from wdrip.errors import PermanentError, QuorumBackError, TemporaryError
 from wdrip.models.cluster.record import MachineRecord
+from wdrip.models.recovery.last_changes import LastChanges
 
 MASTER, WORKER = (names.ROLE_MASTER, "Running"), (names.ROLE_WORKER, "Running")
 COMING, RETIRED = (names.ROLE_COMING, "Running"), (names.ROLE_RETIRED, "Stopped")
@@ -267,6 +268,15 @@ def test_returned_quorum_leaves_every_machine_alone(
     assert all(
         names.TAG_RECOVERY not in recovery.cloud.machines.machines[item].tags for item in ("i-m1", "i-m2")
     )
+
+
+def test_a_quorum_that_was_fenced_and_read_does_not_end_the_recovery(
+    recovery: Recovery, old: OldMachines, lost: RecoverTask
+) -> None:
+    """The recovery itself has started the members, in order to read them."""
+    recovery.cloud.machines.report = REPORT
+    taken = LastChanges(revision=103, time=recovery.record.updated, has_quorum=True)
+    assert recovery.run(old.stop_old_machines, lost.model_copy(update={"last_changes": taken}))
 
 
 def test_machines_are_stopped_while_the_quorum_is_still_lost(

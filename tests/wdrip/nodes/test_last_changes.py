@@ -195,6 +195,14 @@ def test_a_master_whose_etcd_is_down_reports_no_member(old):
     assert inspect(old) is None
 
 
+@pytest.mark.parametrize("has_data", [True, False])
+def test_a_stopped_member_is_started_to_be_read_unless_its_data_is_gone(old, has_data):
+    revision = read_revision(old)
+    old.run("systemctl stop etcd" + ("" if has_data else "; rm -r /var/lib/etcd/member-data"))
+    member = inspect(old, starts_member=True)
+    assert (member and member.revision) == (revision if has_data else None)
+
+
 def test_the_revision_is_raised_above_a_seen_one_that_the_restore_has_not_skipped(old):
     seen, expected = read_revision(old) + 500, read_pods(old)
     succeed(old, replay_changes(NO_CHANGES, old.ip, seen))

@@ -36,6 +36,8 @@ class LastChanges(BaseModel):
     """The instance ids of the old masters that run commands."""
     silent: tuple[str, ...] = ()
     """The instance ids of the other old masters that ECS reports as running."""
+    stopped: tuple[str, ...] = ()
+    """The instance ids of the old masters that were stopped, if the others had no quorum."""
 
     def describe(self) -> str:
         """Say up to which revision and time the cluster was restored."""

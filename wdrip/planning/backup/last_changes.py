@@ -31,6 +31,14 @@ def list_trusted_members(
     return [member for member in members if member.node_name == backup_member]
 
 
+def demote_outdated(members: Sequence[OldMember], revision: int) -> list[OldMember]:
+    """Return the members, of which those with older data than `revision` count as having no quorum.
+
+    Use it for members that the recovery has started itself: their quorum has acknowledged no newer write.
+    """
+    return [one._replace(has_quorum=one.has_quorum and one.revision >= revision) for one in members]
+
+
 def choose_source(members: Sequence[OldMember], revision: int, read_at: datetime) -> Source | None:
     """Choose the member with the newest state; None if there is no member.
 

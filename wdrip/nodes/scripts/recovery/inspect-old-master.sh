@@ -19,7 +19,15 @@ fence_api_server() {
     say "the API server is stopped"
 }
 
+# Without its write-ahead log, a member has nothing to read, and might start as an empty cluster.
+start_member() {
+    compgen -G "/var/lib/etcd/member-data/member/wal/*.wal" >/dev/null || return 0
+    systemctl start --no-block etcd || return 0
+    wait_until "$WDRIP_START_SECONDS" "etcd to respond" etcd_at "$endpoint" endpoint status || true
+}
+
 [[ -z $WDRIP_FENCE ]] || fence_api_server
+((WDRIP_START_SECONDS == 0)) || start_member
 process=$(find_member_process)
 if ((process == 0)) || ! status=$(etcd_at "$endpoint" endpoint status --write-out=json); then
     say "etcd does not respond"

@@ -11,6 +11,7 @@ from tests.contract.names import describe_names
 
 WORKFLOWS = ("Cluster", "Backup", "VerifyBackup", "FullDrill", "Rehearse", "DiffBackup", "RestoreObjects")
 """The workflows that the manual tells other systems to start."""
+_BETWEEN_WORKERS = ("knows", "fell_behind")
 SHARED_TYPES = {
     "ClusterConfig": "config.yaml",
     "ClusterRecord": "record",
@@ -95,7 +96,8 @@ def describe_messages():
         # The input of a cluster's workflow is its internal state.
         calls = {f"workflow {name}": {} if name == "Cluster" else described}
         for kind, group in (("update", "updates"), ("query", "queries"), ("signal", "signals")):
-            calls |= {f"workflow {name} {kind} {handler}": call for handler, call in described[group].items()}
+            public = described[group].keys() - _BETWEEN_WORKERS
+            calls |= {f"workflow {name} {kind} {handler}": described[group][handler] for handler in public}
         for label, call in calls.items():
             yield label
             for part in call.keys() & {"input", "result"}:

@@ -40,7 +40,7 @@ def test_links_and_their_anchors_exist(document: Path) -> None:
 _CODE = ("activities", "benchmarks", "hack", "starters", "tests", "wdrip", "workflows")
 _BUCKET_KEY = re.compile(
     r"wdrip/(backup|clusters|history|keys|last-applied|evicted-workloads|lists|logs|memory|nodepool|objects|owners|packages"
-    r"|credentials|data-disks|deltas|held|kube-proxy-next|paused|secrets|spec|timeline)\b"
+    r"|credentials|data-disks|deltas|ended|held|kube-proxy-next|paused|secrets|spec|timeline)\b"
 )
 
 

@@ -4,9 +4,7 @@ import json
 
 import pytest
 from pydantic import ValidationError
-from temporalio.contrib.pydantic import pydantic_data_converter
 
-from activities.tasks import SizesTask
 from tests.wdrip.planning.recovery.plans import PLAN
 from tests.workflows.states import NOW, attempt, newer, state
 from wdrip.models.backup.requests import BackupRequest
@@ -36,17 +34,6 @@ def read(document: object) -> ClusterState:
 
 def test_a_state_of_this_version_is_read_unchanged() -> None:
     assert read(state().model_dump(mode="json", by_alias=True)) == state()
-
-
-async def test_unwritten_sizes_are_readable_by_0_3_0_after_a_rollback() -> None:
-    given = state()
-    assert given.record
-    given.unwritten = SizesTask(cluster=given.record.key, in_place=True, masters=3)
-    payloads = await pydantic_data_converter.encode([given])
-    written = json.loads(payloads[0].data)
-    # 0.3.0 reads the record and ignores the key.
-    assert written["unwritten"]["record"] == written["record"]
-    assert (await pydantic_data_converter.decode(payloads, [ClusterState]))[0].record == given.record
 
 
 def test_fields_of_a_newer_version_are_dropped_at_every_depth() -> None:

@@ -8,9 +8,10 @@ from pydantic import SecretStr
 from activities.create.secrets import Secrets
 from activities.create.validation import Validation
 from activities.tasks import SecretsTask
-from tests.activities.create.test_validation import REQUEST
+from tests.world.examples import example_config
 from wdrip import names
 from wdrip.errors import InvalidInput
+from wdrip.models.cluster.requests import CreateRequest
 from wdrip.security.encryption import load_key
 from wdrip.security.key_file import MasterKey
 from wdrip.security.key_wrapping import WrappingKey
@@ -28,10 +29,11 @@ def test_the_key_is_wrapped_before_the_secrets_are_stored(cloud, record, run):
 
 
 def test_a_worker_with_temporary_credentials_rejects_a_create_before_it_builds_anything(cloud, run):
-    temporary = replace(cloud.provider(REQUEST.provider), security_token=SecretStr("token"))
+    request = CreateRequest(config=example_config("c1"), provider="alibaba.test")
+    temporary = replace(cloud.provider(request.provider), security_token=SecretStr("token"))
     cloud.provider = lambda _: temporary
     with pytest.raises(InvalidInput, match=r"only temporary credentials.*`wdrip key export FILE`"):
-        run(Validation(cloud.clients()).validate_cluster, REQUEST)
+        run(Validation(cloud.clients()).validate_cluster, request)
 
 
 def test_a_stored_copy_opens_only_with_its_secret_and_at_its_place():

@@ -65,7 +65,8 @@ def test_pending_pod_raises_the_size_unless_the_specs_are_a_backups(cloud, node,
 
 
 def test_under_used_timer_continues_across_passes(access, record, node, run_pass):
-    first = run_pass().looked.at
+    run_pass()
+    first = under_used_since(access, record)[node]
     run_pass()
     assert under_used_since(access, record) == {node: first}
 
@@ -80,7 +81,8 @@ def test_under_used_timer_is_updated_during_a_step(cloud, access, run, record, n
             run(partial(watch, access, task, stop_after(1)))
         return under_used_since(access, record)
 
-    first = run_pass().looked.at
+    run_pass()
+    first = under_used_since(access, record)[node]
     assert watch_once() == {node: first}
     add_large_pod(cloud, "running", node)
     assert watch_once() == {}

@@ -13,9 +13,7 @@ from uuid import uuid4
 import pytest
 
 from tests.wdrip.nodes.etcd_machine import EtcdMachine
-from tests.wdrip.nodes.put_server import put_server
-from tests.wdrip.nodes.snapshot_claims import DATE
-from tests.wdrip.nodes.test_replay import (
+from tests.wdrip.nodes.etcd_writes import (
     PODS,
     connect,
     encode,
@@ -25,6 +23,8 @@ from tests.wdrip.nodes.test_replay import (
     take_snapshot,
     write_randomly,
 )
+from tests.wdrip.nodes.put_server import put_server
+from tests.wdrip.nodes.snapshot_claims import DATE
 from wdrip.errors import PermanentError
 from wdrip.nodes import backup_operations as backups
 from wdrip.nodes import last_changes as operations

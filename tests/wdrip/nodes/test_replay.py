@@ -1,18 +1,25 @@
 """Random histories of a real etcd are replayed onto a snapshot, and compared with `get --rev`."""
 
 import hashlib
-import http.client
 import json
 import random
-import ssl
-from base64 import b64decode, b64encode
+from base64 import b64decode
 from contextlib import closing
 from dataclasses import dataclass, replace
 
 import pytest
 
 from tests.wdrip.nodes.etcd_machine import EtcdMachine
-from tests.wdrip.nodes.snapshot_claims import DATE, NOW, entry
+from tests.wdrip.nodes.etcd_writes import (
+    PODS,
+    connect,
+    post,
+    read_pods,
+    succeed,
+    take_snapshot,
+    write_randomly,
+)
+from tests.wdrip.nodes.snapshot_claims import DATE, NOW
 from wdrip.models.backup.deltas import DeltaEvent
 from wdrip.nodes import backup_operations as backups
 from wdrip.nodes.launcher import ExitCode
@@ -21,59 +28,6 @@ from wdrip.store.replay import merge_events, write_replay_file
 from wdrip.store.snapshot_file import append_changes
 
 pytestmark = pytest.mark.machines
-
-PODS = "/registry/pods/"
-
-
-def succeed(machine, operation):
-    result = machine.launch(operation)
-    while result.code == ExitCode.STILL_RUNNING:
-        result = machine.launch(operation)
-    assert result.code == 0, result.output
-    return result.output
-
-
-def encode(content):
-    return b64encode(content).decode()
-
-
-def connect(machine):
-    pki = machine.path("/etc/etcd/pki")
-    context = ssl.create_default_context(cafile=pki / "ca.crt")
-    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
-    context.load_cert_chain(pki / "server.crt", pki / "server.key")
-    return closing(http.client.HTTPSConnection(machine.ip, 2379, context=context, timeout=60))
-
-
-def post(connection, path, body):
-    connection.request("POST", f"/v3/{path}", json.dumps(body))
-    response = connection.getresponse()
-    assert response.status == 200, response.read()
-    return response
-
-
-def write_randomly(machine, rng, transactions):
-    """Write and delete keys, including empty and large values, ranges, Events and a key with a lease."""
-    with connect(machine) as connection:
-        lease = json.load(post(connection, "lease/grant", {"TTL": 3600}))["ID"]
-        for key, more in (("/registry/events/e", {}), ("/locks/l", {"lease": lease})):
-            body = {"key": encode(key.encode()), "value": encode(rng.randbytes(9)), **more}
-            post(connection, "kv/put", body).read()
-        for number in range(transactions):
-            keys = [f"{PODS}ü {name}".encode() for name in rng.sample(range(700), rng.randint(1, 90))]
-            operations = [
-                {"request_delete_range": {"key": encode(key)}}
-                if rng.random() < 0.25
-                else {"request_put": {"key": encode(key), "value": encode(rng.randbytes(size))}}
-                for key, size in zip(keys, rng.choices([0, 30, 2000], k=len(keys)), strict=True)
-            ]
-            post(connection, "kv/txn", {"success": operations}).read()
-            if number % 60 == 10:
-                large = {"key": encode(keys[0] + b"-large"), "value": encode(rng.randbytes(1_500_000))}
-                post(connection, "kv/put", large).read()
-            if rng.random() < 0.1:
-                span = {"key": encode(keys[0]), "range_end": encode(keys[0] + b"9")}
-                post(connection, "kv/deleterange", span).read()
 
 
 def watch(machine, first, last):
@@ -90,18 +44,6 @@ def watch(machine, first, last):
                     key = b64decode(pair["key"])
                     events.append(DeltaEvent(int(pair["mod_revision"]), NOW, key, value, *numbers))
     return events
-
-
-def read_pods(machine, revision=0, fields=("value",)):
-    found = json.loads(machine.etcdctl("get", PODS, "--prefix", f"--rev={revision}", "-w", "json"))
-    return {pair["key"]: hash(tuple(map(pair.get, fields))) for pair in found["kvs"]}
-
-
-def take_snapshot(machine, date):
-    facts = backups.parse_snapshot_facts(succeed(machine, backups.take_snapshot(date, machine.ip, "uid")))
-    path = machine.folder / date
-    path.write_bytes(machine.path(f"/var/lib/wdrip/snapshots/{date}/snapshot.db").read_bytes())
-    return entry(facts), path.as_uri()
 
 
 @dataclass

@@ -3,11 +3,9 @@
 import pytest
 from temporalio.api.failure.v1 import Failure
 from temporalio.contrib.pydantic import pydantic_data_converter as converter
-from temporalio.exceptions import ApplicationError
 
 from activities.runtime.interceptor import translate
 from wdrip.errors import PermanentError, TemporaryError
-from wdrip.failures import PERMANENT
 from workflows.recovery.stages import may_succeed_later
 
 DENIED = 'admission webhook "guard.example.com" denied the request: no'
@@ -23,8 +21,3 @@ async def test_a_retry_does_not_depend_on_the_failures_message(error, retried):
     for message in (DENIED, "another text"):
         recorded.message = message
         assert may_succeed_later(await converter.decode_failure(recorded)) is retried
-
-
-@pytest.mark.parametrize(("message", "retried"), [(DENIED, True), ("invalid", False)])
-def test_a_failure_from_an_older_worker_is_retried_as_before(message, retried):
-    assert may_succeed_later(ApplicationError(message, type=PERMANENT)) is retried

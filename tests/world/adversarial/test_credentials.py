@@ -1,21 +1,17 @@
 """Failures that the credentials caused delay nothing once the credentials are replaced."""
 
 from datetime import timedelta
-from types import SimpleNamespace
 
 import pytest
 
+from tests.world.adversarial.cloud_errors import cloud_error
 from tests.world.adversarial.history import POOL, Workers
 from tests.world.adversarial.neighbours.cloud import Ecs
 from tests.world.adversarial.neighbours.history import SharedStage
-from wdrip.clients.errors import CredentialsError, classify
+from wdrip.clients.errors import CredentialsError
 from wdrip.models.reconcile.cause import Cause, Denial
 
 MINUTE = timedelta(minutes=1)
-
-
-def cloud_error(code: str, **details: object) -> Exception:
-    return classify(SimpleNamespace(code=code, message="denied", status=403, **details), "call ECS")
 
 
 def deny(patch: pytest.MonkeyPatch, stage: SharedStage, call: str, code: str) -> list[str]:

@@ -4,11 +4,11 @@ from dataclasses import replace
 
 import pytest
 
+from tests.world.adversarial.cloud_errors import cloud_error
 from tests.world.adversarial.history import POOL
 from tests.world.adversarial.neighbours.cloud import Ecs
 from tests.world.adversarial.neighbours.pods import Storage, Workload
 from tests.world.adversarial.reports import MINUTE
-from tests.world.adversarial.test_credentials import cloud_error
 from tests.world.adversarial.workloads.history import WorkloadStage
 from tests.world.effects import Effects
 from wdrip.models.reconcile.step_kind import StepKind

@@ -8,6 +8,7 @@ import pytest
 
 from tests.wdrip.nodes.sandbox import Sandbox
 from tests.world.examples import example_config
+from wdrip import names as wdrip_names
 from wdrip.nodes import recovery_operations as recovery
 from wdrip.nodes.launcher import NodeOperation, launch
 
@@ -19,6 +20,7 @@ echo "kubectl $*" >>/run/calls
 case "$*" in
     *"{.spec.podCIDR}{"*) printf '%s\n' 172.16.0.0/25 '' 172.16.0.128/25 172.16.1.128/25 ;;
     *deletionTimestamp*) printf '%s\n' old-1 worker ;;
+    *annotations.wdrip/*) printf '%s\n' 'new ' 'worker true' ;;
     *"get namespaces"*) printf 'namespace/%s\n' default shop ;;
     *"patch --filename -"*) cat >/run/patched ;;
     *"patch configmap"*) [[ ! -e /run/immutable ]] ;;
@@ -92,6 +94,11 @@ def test_named_nodes_are_deleted_with_their_dependents(machine):
     expected = {"node old-1", "lease old-1", "pods spec.nodeName=old-1", "volumeattachment csi-1"}
     assert deleted(machine, clean("old-1")) == ALWAYS | expected
     assert not machine.path("/run/proxy.json").exists()
+
+
+def test_a_backup_brings_back_no_consent_to_the_loss_of_local_data(machine):
+    annotated = [call.partition(" annotate ")[2] for call in calls(machine, clean()) if " annotate " in call]
+    assert annotated == [f"node worker {wdrip_names.ANNOTATION_DELETE_LOCAL_VOLUMES}-"]
 
 
 def test_restored_objects_get_the_current_cas_after_a_rotation(machine):

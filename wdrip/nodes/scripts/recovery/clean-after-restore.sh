@@ -49,6 +49,15 @@ cordon_terminating() {
         done
 }
 
+# A user may have withdrawn this consent after the backup, and it cannot be told from one that still applies.
+withdraw_consent() {
+    local key=wdrip/delete-local-volumes annotated
+    annotated=$(kubectl get nodes --output "jsonpath={range .items[*]}{.metadata.name} {.metadata.annotations.$key}{\"\n\"}{end}" |
+        awk 'NF > 1 { print $1 }')
+    # shellcheck disable=SC2086
+    [[ -z $annotated ]] || kubectl annotate node $annotated "$key-"
+}
+
 # edit_proxy FIELD SED_SCRIPT: edits the JSON of kube-proxy's ConfigMap, which may be immutable.
 edit_proxy() {
     kubectl get configmap kube-proxy --namespace kube-system --ignore-not-found --output json |
@@ -140,6 +149,7 @@ attachments=$(kubectl get volumeattachments --output=jsonpath='{range .items[*]}
 delete node "" $nodes
 assign_pod_range
 cordon_terminating
+withdraw_consent
 # shellcheck disable=SC2086
 delete lease kube-node-lease $nodes
 if [[ $WDRIP_ALL_OTHERS == yes ]]; then

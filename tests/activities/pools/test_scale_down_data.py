@@ -213,11 +213,12 @@ def test_deleted_node_is_held_while_the_volumes_cannot_be_read(cluster, monkeypa
     assert (cluster.run(5).subject, len(cluster.machines())) == (instance_of(node), 3)
 
 
-def test_deleting_node_after_node_buys_a_bounded_number_of_machines_and_destroys_none(cluster):
+def test_every_deleted_node_gets_a_replacement_and_no_machine_is_destroyed(cluster):
     cluster.start(1)
     for number in range(MAX_HELD + 1):
         [node] = cluster.nodes()
         cluster.add_volume(f"data-{number}", node)
         cluster.api.delete_node(node)
         cluster.run(5)
-    assert len(cluster.machines()) == len(reported(cluster)) == MAX_HELD + 1
+    assert (len(cluster.nodes()), len(reported(cluster))) == (1, MAX_HELD + 1)
+    assert len(cluster.machines()) == MAX_HELD + 2

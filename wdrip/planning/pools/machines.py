@@ -13,7 +13,7 @@ REFUSAL_TTL = timedelta(hours=6)
 """How long a refusal explains later join failures of the same machine. After that it is replaced."""
 
 MAX_HELD = 3
-"""How many held machines of a pool get a replacement. Further ones count towards its size."""
+"""How many of a pool's held machines get a replacement, besides those whose Node a user has deleted."""
 
 _RESUME_WITHIN = timedelta(hours=1)
 """How long after its deadline an interrupted join is still resumed."""
@@ -55,8 +55,11 @@ def classify_machines(plane: ControlPlane, pool: str) -> PoolMachines:
     """Group the machines by state. Requires an observation whose Nodes could be read."""
     by_state: dict[str, list[MachineState]] = {}
     machines = {machine.instance_id: machine for machine in plane.machines_by_pool.get(pool, ())}
-    # Only MAX_HELD of the machines that wdrip must not delete get a replacement. Others count as usual.
-    held = [instance_id for instance_id in plane.memory.held if instance_id in machines][:MAX_HELD]
+    # Only MAX_HELD broken machines get a replacement, and others count as usual. A user who deletes a Node
+    # asks for one, so that has no limit.
+    held = [instance_id for instance_id in plane.memory.held if instance_id in machines]
+    deleted = [instance_id for instance_id in held if plane.was_node_deleted(machines[instance_id])]
+    held = deleted + [instance_id for instance_id in held if instance_id not in deleted][:MAX_HELD]
     for instance_id, machine in machines.items():
         by_state.setdefault("held" if instance_id in held else _classify(plane, machine), []).append(machine)
     return PoolMachines(**{state: tuple(machines) for state, machines in by_state.items()})

@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 
+from activities.machine.lookup import look_up
 from activities.machine.release import read_losses
 from activities.support.clients import Clients
 from wdrip.models.api.stored_objects import StoredObjects
@@ -28,4 +29,9 @@ def with_local_data(
     replaced = [one for one in machines if rollouts.replaces(one, pools.get(one.node_pool), memory)]
     if not replaced:
         return plan
+    # This plan would replace the running change, and so end the consent that was given for that one.
+    if record.change and record.change.is_active:
+        ids = [machine.instance_id for machine in replaced]
+        without_change = record.model_copy(update={"change": None})
+        replaced = list(look_up(clients.ecs(record.provider), without_change, ids).found) or replaced
     return plan.model_copy(update={"local_data": read_losses(clients, record, replaced, only_known=True)})

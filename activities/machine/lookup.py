@@ -14,6 +14,7 @@ from wdrip.models.cluster.record import ClusterRecord, MachineRecord
 from wdrip.models.observation.cluster import Discovery, MachineState, RetiredMachine
 from wdrip.planning.facts.machine_inventory import LookupResult
 from wdrip.planning.facts.system_events import DEBT
+from wdrip.planning.workloads.consent import is_consent_tag
 
 STOPPED_SECONDS = 60
 """How long a machine that was started may still be shown as stopped."""
@@ -232,7 +233,7 @@ def _classify(instances: Sequence[Instance], record: ClusterRecord) -> LookupRes
                 node_name=instance.private_ip and names.node_name(instance.private_ip, instance.instance_id),
                 hold=instance.tags.get(names.TAG_HELD, ""),
                 subscribed_until=_subscribed_until(instance),
-                delete_local_volumes=_has_consent_tag(instance),
+                delete_local_volumes=_has_consent_tag(instance, record),
             )
             for instance in instances
             if instance.tags.get(names.TAG_ROLE) == names.ROLE_RETIRED and not _is_foreign(instance, record)
@@ -281,14 +282,14 @@ def to_machine_state(instance: Instance, record: ClusterRecord) -> MachineState:
         spot=instance.spot,
         spot_strategy=instance.spot_strategy,
         subscribed_until=_subscribed_until(instance),
-        delete_local_volumes=_has_consent_tag(instance),
+        delete_local_volumes=_has_consent_tag(instance, record),
         spec=tags.get(names.TAG_SPEC, ""),
         discovery=Discovery.LISTED if has_all_tags else Discovery.BY_ID,
     )
 
 
-def _has_consent_tag(instance: Instance) -> bool:
-    return instance.tags.get(names.TAG_DELETE_LOCAL_VOLUMES, "").lower() == "true"
+def _has_consent_tag(instance: Instance, record: ClusterRecord) -> bool:
+    return is_consent_tag(instance.tags.get(names.TAG_DELETE_LOCAL_VOLUMES, ""), record.change)
 
 
 def _subscribed_until(instance: Instance) -> datetime | None:

@@ -17,6 +17,7 @@ from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import MachineState
 from wdrip.models.observation.workload import LOST_VOLUMES
 from wdrip.planning.masters.held import NODE_LOST
+from wdrip.planning.workloads.consent import make_consent_tag
 from wdrip.planning.workloads.losses import list_losses, select_machines
 
 _MAX_TAGS = 20
@@ -42,7 +43,7 @@ class LocalDataConsent(ActivityGroup):
         machines = [to_machine_state(instance, record) for instance in self._list_instances(record)]
         named = select_machines(record.name, machines, task.machines)
         ecs, ids = self._clients.ecs(record.provider), [machine.instance_id for machine in named]
-        tags = {names.TAG_DELETE_LOCAL_VOLUMES: "true"}
+        tags = {names.TAG_DELETE_LOCAL_VOLUMES: make_consent_tag(task.change_id)}
         for instance in ecs.instances(ids=ids):
             if len({**instance.tags, **tags}) > _MAX_TAGS:
                 annotation = names.ANNOTATION_DELETE_LOCAL_VOLUMES

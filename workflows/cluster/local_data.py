@@ -59,18 +59,20 @@ async def release(cluster: ManagedCluster, request: ReleaseRequest) -> Accepted:
 
 
 async def release_planned(cluster: ManagedCluster, data: LocalData, by: str) -> list[str]:
-    """Release the machines whose data an accepted change has shown. Return a note if that fails."""
+    """Release the machines that an accepted change has shown, until it ends. Return a note on failure."""
     try:
-        if data.needs_consent:
-            await _tag(cluster, data.needs_consent, data, by)
+        if data.needs_consent and (change := cluster.record.change):
+            await _tag(cluster, data.needs_consent, data, by, change.id)
     except FailureError as error:
         return [f"the change holds the machines that could not be tagged: {describe_failure(error)}"]
     return []
 
 
-async def _tag(cluster: ManagedCluster, machines: Sequence[str], data: LocalData, by: str) -> None:
+async def _tag(
+    cluster: ManagedCluster, machines: Sequence[str], data: LocalData, by: str, change_id: str = ""
+) -> None:
     """Tag the machines as released, and record who consented to the loss of which data."""
-    task = MachinesTask(record=cluster.record, machines=list(machines))
+    task = MachinesTask(record=cluster.record, machines=list(machines), change_id=change_id)
     subject = abbreviate_list(machines)
     try:
         await run_activity(LocalDataConsent.release_machines, task, "Tag the machines", _TAG_DEADLINE)

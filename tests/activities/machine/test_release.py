@@ -17,7 +17,7 @@ from wdrip import names
 from wdrip.errors import InvalidInput
 from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.change.plan import ChangePlan
-from wdrip.models.change_state.change import StageKind
+from wdrip.models.change_state.change import Change, ChangePhase, StageKind
 from wdrip.models.cluster.digests import master_digest
 from wdrip.models.cluster.local_data import MAX_NAMED_MACHINES, LocalData, MachinesTask
 from wdrip.models.reconcile.memory import Memory
@@ -32,8 +32,8 @@ class Cluster(PreflightCluster):
         task = MachinesTask(record=self.record, machines=list(machines))
         return self._run(LocalDataConsent(self.cloud).read_local_data, task)
 
-    def release(self, *machines: str) -> None:
-        task = MachinesTask(record=self.record, machines=list(machines))
+    def release(self, *machines: str, **fields: str) -> None:
+        task = MachinesTask(record=self.record, machines=list(machines), **fields)
         self._run(LocalDataConsent(self.cloud).release_machines, task)
 
     def released(self) -> list[str]:
@@ -185,6 +185,22 @@ def test_plan_names_the_data_of_exactly_the_machines_that_it_replaces(cluster):
     )
     cluster.cloud.machines.tag_instances(["i-m0"], {names.TAG_SPEC: master_digest(upgraded)})
     assert cluster.plan(record, stages).needs_consent == ["i-m1", "i-w0"]
+
+
+def test_consent_for_a_change_ends_with_that_change(cluster):
+    cluster.add_local_volume("a", cluster.workers[0])
+    stages = list_stages(cluster.record, cluster.record.config, [], [package("1.36.9")])
+    cluster.release("i-w0", change_id="1")
+
+    def needs_consent(**fields) -> bool:
+        change = Change(summary="", started=clock.now(), stages=stages, **fields)
+        cluster.record = cluster.record.model_copy(update={"change": change})
+        return bool(cluster.read().needs_consent)
+
+    assert not needs_consent(id="1")
+    assert cluster.plan(cluster.record, stages).needs_consent == ["i-w0"], "for a change that replaces it"
+    assert needs_consent(id="1", phase=ChangePhase.STOPPED)
+    assert needs_consent(id="2")
 
 
 def test_plan_asks_for_no_consent_to_data_that_it_cannot_name(cluster):

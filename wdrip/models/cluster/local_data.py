@@ -53,3 +53,5 @@ class MachinesTask(BaseModel):
     """The workflow's own copy, because a delete must also work if the index entry is gone."""
     machines: list[str] = []
     """Instance ids or Node names. If it is empty, all machines are read, and none is released."""
+    change_id: str = ""
+    """The change for which the machines are released. If it is empty, the consent does not end."""

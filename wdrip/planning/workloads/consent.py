@@ -3,6 +3,7 @@
 from wdrip import names
 from wdrip.models.api.node_pool import NodePoolSpec
 from wdrip.models.base.text import MAX_TEXT_LENGTH, abbreviate_list, truncate_bytes
+from wdrip.models.change_state.change import Change, ChangePhase
 from wdrip.models.observation.cluster import MachineState, NodeState, RetiredMachine
 from wdrip.models.observation.workload import DELETED_VOLUMES
 from wdrip.models.reconcile.local_data import NodeData
@@ -23,6 +24,17 @@ def may_destroy(
 def has_consent(node: NodeState | None, pool: NodePoolSpec | None, machine: Machine | None = None) -> bool:
     """True if the Node's annotation, the pool's spec or the machine's tag allows the loss of local data."""
     return any(source and source.delete_local_volumes for source in (node, pool and pool.drain, machine))
+
+
+def make_consent_tag(change_id: str = "") -> str:
+    """Return the value of a machine's consent tag. With a change's id, it ends with that change."""
+    return f"change-{change_id}" if change_id else "true"
+
+
+def is_consent_tag(value: str, change: Change | None) -> bool:
+    """True if this value of the tag is consent now. change: the cluster's last change."""
+    running = change.id if change and change.phase is ChangePhase.RUNNING else ""
+    return value.lower() in (make_consent_tag(), make_consent_tag(running))
 
 
 def consent_command(node: str) -> str:

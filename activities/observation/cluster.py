@@ -80,7 +80,7 @@ def observe(clients: Clients, record: ClusterRecord, memory: Memory) -> Observed
 
     Raises TemporaryError only if ECS does not list the machines: nothing can be decided without them.
     """
-    mounts = Mounts(memory.local_data)
+    mounts = Mounts(memory)
     with report_pods(mounts.note_listed):
         observed = _observe(clients, record, memory, mounts)
     return with_prices(clients, record, memory, with_mounts(clients, record, memory, observed, mounts))

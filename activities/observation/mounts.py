@@ -8,6 +8,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta
 from hashlib import sha256
+from itertools import chain
 from time import monotonic
 
 from activities.api.session import cluster_api
@@ -24,7 +25,8 @@ from wdrip.models.observation.workload import PodState
 from wdrip.models.reconcile.local_data import LocalVolume
 from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.survey import Survey
-from wdrip.planning.facts.local_data import note_pods
+from wdrip.planning.facts.local_data import find_data_disks, note_pods
+from wdrip.planning.facts.topology import instance_of
 from wdrip.planning.workloads.host_paths import may_have_data
 from wdrip.planning.workloads.volumes import VolumeLocations
 
@@ -42,8 +44,9 @@ LOCATE_EVERY = timedelta(hours=1)
 class Mounts:
     """The local data of each Node: what is remembered, and what the pods of one observation add to that."""
 
-    def __init__(self, remembered: Mapping[str, Sequence[LocalVolume]]) -> None:
-        self._remembered = remembered
+    def __init__(self, memory: Memory) -> None:
+        self._remembered = memory.local_data
+        self._disks = find_data_disks(memory)
         self._seen: dict[str, dict[str, PodState]] = {}
         """The pods that have claims or write to the host, by Node and name."""
 
@@ -53,23 +56,27 @@ class Mounts:
         return self._seen.keys()
 
     def note_listed(self, pods: Iterable[Json]) -> None:
-        self.note_cached(map(pod_state, filter(_may_store_data, pods)))
+        self.note_cached(map(pod_state, filter(self._may_store_data, pods)))
 
     def note_cached(self, pods: Iterable[PodState]) -> None:
         """Note the pods that come from a watch, and not from a list."""
         for pod in pods:
-            if pod.node and (pod.claims or pod.disposable_paths or any(map(may_have_data, pod.host_paths))):
+            if pod.node and (pod.claims or pod.disposable_paths or self._has_data(pod.node, pod.host_paths)):
                 self._seen.setdefault(pod.node, {})[pod.full_name] = pod
 
     def recall(self, node: str) -> tuple[LocalVolume, ...]:
         """Return what pods were seen to mount on the Node, now or earlier. See `note_pods`."""
-        return note_pods(self._remembered.get(node, ()), list(self._seen.get(node, {}).values()))
+        pods = list(self._seen.get(node, {}).values())
+        return note_pods(self._remembered.get(node, ()), pods, self._disks.get(instance_of(node), ()))
 
+    def _may_store_data(self, pod: Json) -> bool:
+        """A quick test that spares the conversion of most pods."""
+        spec = get_map(pod, "spec")
+        has_claim = any("persistentVolumeClaim" in volume for volume in get_list(spec, "volumes"))
+        return has_claim or self._has_data(spec.get("nodeName") or "", chain(*find_host_paths(pod)))
 
-def _may_store_data(pod: Json) -> bool:
-    """A quick test that spares the conversion of most pods."""
-    has_claim = any("persistentVolumeClaim" in volume for volume in get_list(get_map(pod, "spec"), "volumes"))
-    return has_claim or any(may_have_data(path) for paths in find_host_paths(pod) for path in paths)
+    def _has_data(self, node: str, paths: Iterable[str]) -> bool:
+        return any(may_have_data(path, self._disks.get(instance_of(node), ())) for path in paths)
 
 
 def with_mounts(

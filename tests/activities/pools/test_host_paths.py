@@ -85,6 +85,19 @@ def test_logs_and_a_job_that_is_gone_hold_no_machine(cluster, path, owner):
     assert (cluster.run(3), cluster.nodes() & set(cluster.old)) == (Settled(), set())
 
 
+@pytest.mark.parametrize(("path", "is_held"), [("/var/log/kafka/topics", True), ("/var/log/kafka2", False)])
+def test_log_directory_holds_the_machine_if_it_is_on_a_data_disk(cluster, path, is_held):
+    cluster.apply(1)
+    infra = cluster.api.pools["p"]["spec"]["infra"]
+    infra["dataDisks"] = [{"size": "20G", "type": "cloud_essd", "mountPath": "/var/log/kafka/"}]
+    cluster.run(2)
+    (node,) = cluster.nodes()
+    add_writer(cluster, node, path)
+    infra["desiredCapacity"] = 0
+    cluster.run(3)
+    assert (node in cluster.nodes()) is is_held
+
+
 @pytest.mark.parametrize("has_consent", [False, True])
 @pytest.mark.parametrize("is_persistent_volume", [False, True])
 def test_machine_with_data_awaits_a_planned_reboot(cluster, monkeypatch, is_persistent_volume, has_consent):

@@ -4,7 +4,11 @@ Pods can be evicted, Nodes deleted and etcd restored to an earlier state, while 
 """
 
 from collections.abc import Collection, Iterable, Sequence
+from contextlib import suppress
 
+from pydantic import ValidationError
+
+from wdrip.models.api.node_pool import NodePoolSpec
 from wdrip.models.observation.cluster import ClusterObservation
 from wdrip.models.observation.workload import PodState
 from wdrip.models.reconcile.local_data import LocalVolume, NodeData
@@ -19,7 +23,21 @@ MAX_ABSENT = 200
 """For how many machines that ECS does not list the data is remembered. ECS may omit one by mistake."""
 
 
-def note_pods(remembered: Sequence[LocalVolume], pods: Sequence[PodState]) -> tuple[LocalVolume, ...]:
+def find_data_disks(memory: Memory) -> dict[str, tuple[str, ...]]:
+    """Return where each machine's pool mounts data disks, by instance id."""
+    paths: dict[str, tuple[str, ...]] = {}
+    for name, pool in (memory.pools or {}).items():
+        # Another version of wdrip may have accepted the spec.
+        with suppress(ValidationError):
+            if pool.accepted:
+                disks = NodePoolSpec.model_validate_json(pool.accepted.spec).infra.data_disks
+                paths[name] = tuple(disk.use for disk in disks if disk.mount_path)
+    return {id_: paths.get(one.node_pool, ()) for id_, one in memory.machines.items()}
+
+
+def note_pods(
+    remembered: Sequence[LocalVolume], pods: Sequence[PodState], disks: tuple[str, ...] = ()
+) -> tuple[LocalVolume, ...]:
     """Return a Node's remembered volumes, with the directories and claims that these pods on it mount.
 
     A new claim counts as local, and has no volume's name, until `VolumeLocations.find_data` has looked it up.
@@ -27,7 +45,7 @@ def note_pods(remembered: Sequence[LocalVolume], pods: Sequence[PodState]) -> tu
     known = [volume for volume in remembered if not volume.is_directory]
     mounted = {f"{pod.namespace}/{claim}" for pod in pods for claim in pod.claims}
     new = sorted(mounted.difference(volume.claim for volume in known))
-    directories = find_directories((pod for pod in pods if not is_job(pod)), remembered)
+    directories = find_directories((pod for pod in pods if not is_job(pod)), remembered, disks)
     return (*known, *(LocalVolume(name="", claim=claim, by_mount=True) for claim in new), *directories)
 
 

@@ -55,9 +55,14 @@ _DISKS = re.compile(r"/dev/(vd[a-z]|sd[a-z]|xvd[a-z]|nvme\d+n|md\d|disk/[^/]+/|m
 
 
 @lru_cache(maxsize=1024)
-def may_have_data(path: str) -> bool:
-    """True if a pod that can write to this normalized path of its Node may keep data there."""
-    return bool(_DISKS.match(path)) or not (path in _PARENTS or _WITHOUT_DATA.match(f"{path}/"))
+def may_have_data(path: str, disks: tuple[str, ...] = ()) -> bool:
+    """True if a pod that can write to this normalized path of its Node may keep data there.
+
+    disks: where the Node's data disks are mounted. Every path on one counts.
+    """
+    if _DISKS.match(path) or any(f"{path}/".startswith(f"{disk}/") for disk in disks):
+        return True
+    return not (path in _PARENTS or _WITHOUT_DATA.match(f"{path}/"))
 
 
 def is_job(pod: PodState) -> bool:
@@ -65,7 +70,9 @@ def is_job(pod: PodState) -> bool:
     return pod.owner.endswith("Job") or pod.owner in ("Workflow", "TaskRun")
 
 
-def find_directories(pods: Iterable[PodState], remembered: Iterable[LocalVolume]) -> list[LocalVolume]:
+def find_directories(
+    pods: Iterable[PodState], remembered: Iterable[LocalVolume], disks: tuple[str, ...] = ()
+) -> list[LocalVolume]:
     """Return a Node's directories with data: those that its pods can write to, and the remembered ones.
 
     That a pod is gone does not show that its data is. A remembered directory is dropped only if a pod of the
@@ -79,7 +86,7 @@ def find_directories(pods: Iterable[PodState], remembered: Iterable[LocalVolume]
                 del found[path]
         # A pod of a workload also fails if the kubelet evicts it.
         if pod.phase != "Succeeded" and not (pod.phase == "Failed" and is_job(pod)):
-            for path in filter(may_have_data, pod.host_paths):
+            for path in (path for path in pod.host_paths if may_have_data(path, disks)):
                 writers.setdefault(path, []).append(pod.full_name)
     for path, names in writers.items():
         found[path] = LocalVolume(name=path, pods=tuple(sorted(names)), by_mount=True, writer=min(names))

@@ -32,7 +32,7 @@ from wdrip.planning.workloads.volumes import VolumeLocations
 
 MAX_SURVEYED = 50
 MAX_SECONDS = 3
-"""The limits for reading the pods of changed Nodes. The next survey continues with the remaining ones."""
+"""The limits for reading pods Node by Node. The next survey continues with the remaining Nodes."""
 
 SURVEY_EVERY = timedelta(minutes=4)
 """For a cluster with more than MAX_SURVEYED Nodes. A smaller one is surveyed in every pass."""
@@ -123,6 +123,9 @@ def _survey(
         # A list that hangs must not use up the time of the pass.
         api.request_seconds = REACH_SECONDS
         changed = _find_changed(api, nodes, digests)
+        if len(changed) > MAX_SURVEYED and _note_all_pods(api, mounts):
+            digests |= dict(changed)
+            changed = []
         deadline = monotonic() + MAX_SECONDS
         for name, digest in changed[:MAX_SURVEYED]:
             mounts.note_listed(api.list_pods(name, cached=True))
@@ -132,6 +135,15 @@ def _survey(
                 break
     listed = observed.observation.at if len(nodes) > MAX_SURVEYED else None
     return before.model_copy(update={"digests": digests, "listed": listed})
+
+
+def _note_all_pods(api: ClusterApi, mounts: Mounts) -> bool:
+    """Note all pods with one list, because Node by Node it would take many surveys. False if that fails."""
+    try:
+        mounts.note_listed(api.list_pods())
+    except WdripError:
+        return False
+    return True
 
 
 def _find_changed(

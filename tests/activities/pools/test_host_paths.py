@@ -152,8 +152,19 @@ def test_only_the_pods_of_nodes_with_other_pods_than_before_are_read(cluster):
     assert (cluster.run(10), cluster.api.pods_read, cluster.api.pod_lists_from_etcd) == (Settled(), [node], 0)
 
 
-def test_large_cluster_is_surveyed_in_parts_and_a_cordoned_node_first(cluster, monkeypatch):
+def test_one_survey_sees_the_data_on_all_nodes_of_a_large_cluster(cluster, monkeypatch):
     nodes = cluster.start(5)
+    monkeypatch.setattr(mounts, "MAX_SURVEYED", 2)
+    for number, node in enumerate(nodes):
+        add_writer(cluster, node, name=f"db{number}")
+    cluster.api.pods_read.clear()
+    cluster.run(1)
+    assert (all(cluster.memory.local_data[node] for node in nodes), cluster.api.pods_read) == (True, [""])
+
+
+def test_without_a_list_of_all_pods_nodes_are_surveyed_in_parts_and_cordoned_ones_first(cluster, monkeypatch):
+    nodes, list_pods = cluster.start(5), cluster.api.list_pods
+    monkeypatch.setattr(cluster.api, "list_pods", lambda node="", **_: list_pods(node) if node else forbid())
     monkeypatch.setattr(mounts, "MAX_SURVEYED", 2)
     for number, node in enumerate(nodes):
         add_writer(cluster, node, name=f"db{number}")

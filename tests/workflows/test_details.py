@@ -85,10 +85,10 @@ def test_every_title_starts_with_a_verb_whose_headline_is_spelled_correctly():
     titled = [*STEP_SPECS.values(), *STAGE_SPECS.values(), *removals, *rollbacks, *others]
     correct = """
         Adapting Adding Adopting Applying Backing Binding Building Catching Checking Configuring Creating
-        Defining Defragmenting Deleting Draining Ending Generating Growing Installing Issuing Joining Launching
-        Marking Moving Pausing Promoting Putting Rebooting Recording Recreating Removing Renewing Repairing
-        Replacing Restarting Restoring Resuming Scheduling Sending Setting Staging Starting Stopping Switching
-        Taking Uncordoning Updating Verifying Waiting Writing
+        Defining Defragmenting Deleting Draining Ending Generating Growing Installing Issuing Joining
+        Launching Marking Moving Pausing Promoting Putting Rebooting Recording Recreating Removing Renewing
+        Repairing Replacing Restarting Restoring Resuming Scheduling Sending Setting Staging Starting Stopping
+        Switching Taking Uncordoning Updating Verifying Waiting Writing
     """
     assert {to_headline(step.title).split()[0] for step in titled} <= set(correct.split())
 

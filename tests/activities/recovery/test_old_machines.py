@@ -251,9 +251,10 @@ def test_deleted_former_role_tag_does_not_fail_the_rollback(
 def lost(recovery: Recovery, in_place_task: RecoverTask) -> RecoverTask:
     """The same, with a lost quorum as the only reason."""
     recovery.cloud.api.down, recovery.cloud.machines.report = 99, UNHEALTHY_REPORT
-    return in_place_task.model_copy(
-        update={"plan": in_place_task.plan.model_copy(update={"only_while_lost": True})}
-    )
+    backup = in_place_task.plan.backup
+    record = recovery.record.model_copy(update={"created": backup.taken_at})
+    plan = in_place_task.plan.model_copy(update={"only_while_lost": True, "newest": True})
+    return in_place_task.model_copy(update={"plan": plan, "cluster": add_to_index(recovery.cloud, record)})
 
 
 def test_returned_quorum_leaves_every_machine_alone(

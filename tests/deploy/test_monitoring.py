@@ -128,4 +128,4 @@ async def test_prometheus_follows_clusters_from_their_start_to_their_end(tmp_pat
                 await until('ALERTS{alertname="WdripClusterUnmanaged", cluster="other"}', [1])
                 await other.adopt()
                 await until("wdrip_cluster_managed", [1])
-    assert fetch(address, "/other")[0] == 404
+    assert (await asyncio.to_thread(fetch, address, "/other"))[0] == 404

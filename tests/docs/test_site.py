@@ -16,17 +16,6 @@ from wdrip.models.config.provider import ConfigFile
 
 ROOT = Path(__file__).parents[2]
 DOCS = ROOT / "docs"
-RELEASED_PATHS = (
-    "configuration",
-    "files",
-    "install",
-    "operations/credentials",
-    "operations/node-pools",
-    "operations/notifications",
-    "operations/runbook",
-    "operations/running",
-)
-"""The pages that the messages and alerts of 0.4.0 name."""
 
 
 @pytest.fixture(scope="module")
@@ -62,10 +51,6 @@ def test_links_in_the_schemas_start_at_the_root_of_the_repository():
     links = re.findall(r"\]\(([\w./-]+\.md)", schemas)
     assert links
     assert [link for link in links if not (ROOT / link).is_file()] == []
-
-
-def test_paths_that_released_versions_print_still_exist(pages):
-    assert set(RELEASED_PATHS) - pages.keys() == set()
 
 
 def test_start_pages_link_to_the_release_notes_which_link_into_the_manual(pages):

@@ -1,9 +1,5 @@
 """`wdrip schema api` describes every message, and real payloads match it."""
 
-import base64
-import json
-from pathlib import Path
-
 import pytest
 from jsonschema import Draft202012Validator, ValidationError
 from temporalio import workflow
@@ -14,7 +10,6 @@ from tests.starters.api_schema import assert_matches, read_schema
 from wdrip.models.cluster.requests import ScaleRequest
 from worker import WORKFLOWS
 
-_HISTORIES = Path(__file__).parents[1] / "workflows" / "histories"
 REF = {"uid": "a-uid", "provider": "alibaba.dev"}
 
 
@@ -61,31 +56,3 @@ def test_a_request_that_the_worker_rejects_does_not_match(update, payload, error
 
 def test_a_result_may_have_the_fields_of_a_later_version():
     assert_matches("Cluster/updates/create/result", {"cluster": "k8s", "operation": "create", "new": 1})
-
-
-def test_the_recorded_requests_and_results_match():
-    checked = set()
-    for file in _HISTORIES.glob("*.json"):
-        for path, payloads in _find_messages(json.loads(file.read_bytes())["events"]):
-            for payload in payloads.get("payloads", ()):
-                if "data" in payload:
-                    assert_matches(path, json.loads(base64.b64decode(payload["data"])))
-                    checked.add(path)
-    assert {"Cluster/updates/create/input", "Cluster/updates/recover/result", "Recover/result"} <= checked
-
-
-def _find_messages(events):
-    started = events[0]["workflowExecutionStartedEventAttributes"]
-    name, updates = started["workflowType"]["name"], {}
-    yield f"{name}/input", started["input"]
-    for event in events:
-        if accepted := event.get("workflowExecutionUpdateAcceptedEventAttributes"):
-            request = accepted["acceptedRequest"]
-            path = updates[request["meta"]["updateId"]] = f"{name}/updates/{request['input']['name']}"
-            yield f"{path}/input", request["input"]["args"]
-        elif completed := event.get("workflowExecutionUpdateCompletedEventAttributes"):
-            yield f"{updates[completed['meta']['updateId']]}/result", completed["outcome"].get("success", {})
-        elif signal := event.get("workflowExecutionSignaledEventAttributes"):
-            yield f"{name}/signals/{signal['signalName']}/input", signal.get("input", {})
-        elif ended := event.get("workflowExecutionCompletedEventAttributes"):
-            yield f"{name}/result", ended.get("result", {})

@@ -9,6 +9,7 @@ from collections import Counter
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import timedelta
+from unittest.mock import AsyncMock
 
 import pytest
 from temporalio.client import Client
@@ -24,6 +25,7 @@ from tests.starters.statuses import cluster  # noqa: F401
 from tests.world.world import Fault
 from wdrip import names
 from wdrip.models.backup.requests import MEMO_FIRST_BACKUP, BackupRequest
+from wdrip.models.cluster.local_data import LocalData
 
 # ruff: noqa: F811
 
@@ -135,12 +137,14 @@ def test_only_an_aborted_update_is_sent_again_and_only_a_few_times(
     assert server.calls["execute_multi_operation"] == calls
 
 
-def test_request_is_not_repeated_to_a_later_run(user, cluster, server):
+def test_request_is_not_repeated_to_a_later_run(user, cluster, server, monkeypatch):
     async def until_deleted() -> None:
         client = await Client.connect(user.temporal_address)
         server.once_each = False
         await client.get_workflow_handle(cluster).result()
 
+    # The request for the local data would come first, and be the one whose reply is lost.
+    monkeypatch.setattr("starters.client.cluster.request_local_data", AsyncMock(return_value=LocalData()))
     server.calls.clear()
     server.once_each, server.after_loss = True, until_deleted
     assert delete.main([cluster, "--yes"]) == 0

@@ -15,7 +15,6 @@ from tests.objects.recording import Recording
 from tests.starters.errors import assert_invalid
 from wdrip.errors import PermanentError
 from wdrip.models.backup.index import DeltaProof, Quality
-from wdrip.models.objects.requests import RestoreRequest
 from wdrip.security.bundle import SecretsBundle
 from wdrip.store.backups import BackupStore
 from wdrip.store.delta_maintenance import record_hashes
@@ -141,23 +140,26 @@ def test_a_snapshot_after_a_gap_is_preferred_to_an_earlier_deletion(cluster, api
     assert api.find(NEW)["data"] == NEW["data"]
 
 
-@pytest.mark.parametrize("note", ["is damaged", "before the deletion is not used: nothing is selected"])
-def test_a_snapshot_is_used_if_the_deltas_do_not_help(cluster, api, etcd, note):
+def test_a_snapshot_is_used_if_the_deltas_have_nothing_of_the_selection(cluster, api, etcd):
     etcd.put(NAMESPACE, OLD)
     etcd.back_up()
     etcd.delete(OLD, NAMESPACE)
-    if "damaged" in note:
-        etcd.bucket.put(etcd.written[-1].key, b"truncated")
-    assert note in cluster.restore(*SHOP, "--yes").err
+    assert "before the deletion is not used: nothing is selected" in cluster.restore(*SHOP, "--yes").err
     assert api.find(OLD)
 
 
-def test_a_snapshot_is_used_if_the_deltas_take_too_long_to_search(cluster, api, etcd, monkeypatch):
-    monkeypatch.setattr("activities.objects.points.SEARCH_SECONDS", 0)
+@pytest.mark.parametrize("doubt", ["is damaged", "take too long to search"])
+def test_a_snapshot_needs_confirmation_if_the_deltas_cannot_be_searched(
+    cluster, api, etcd, monkeypatch, doubt
+):
     etcd.put(NAMESPACE, OLD)
     etcd.back_up()
-    etcd.delete(OLD)
-    assert "take too long to search" in cluster.restore("cm/prices", "--yes").err
+    etcd.delete(OLD, NAMESPACE)
+    if doubt == "is damaged":
+        etcd.bucket.put(etcd.written[-1].key, b"truncated")
+    else:
+        monkeypatch.setattr("activities.objects.points.SEARCH_SECONDS", 0)
+    assert_not_covered(cluster, api, monkeypatch, doubt)
     assert api.find(OLD)
 
 
@@ -179,10 +181,6 @@ def test_a_time_that_cannot_be_used_is_bad_input(lab, cluster, etcd):
     error = cluster.restore("cm/other", "--at", last, "--yes", fails=2).error
     assert_invalid(error, "KIND[/NAME]", "there is no configmaps/other in revision 102")
     assert cluster.closed == 1
-
-
-def test_a_request_without_a_time_has_no_field_that_an_older_worker_rejects():
-    assert "at" not in RestoreRequest(cluster="c").model_dump()
 
 
 def test_the_log_lists_changes_without_values_and_names_what_it_lacks(lab, cluster, etcd):

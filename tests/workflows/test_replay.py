@@ -1,4 +1,7 @@
-"""Workflows are deterministic: a worker that takes one over replays its history to the same state."""
+"""Workflows are deterministic: a worker that takes one over replays its history to the same state.
+
+The messages in those histories are also checked against `wdrip schema api`.
+"""
 
 import asyncio
 from collections.abc import Iterable
@@ -10,6 +13,7 @@ from temporalio.contrib.pydantic import pydantic_data_converter
 from temporalio.worker import Replayer
 
 from tests.objects.histories import play_objects
+from tests.starters.api_schema import assert_history_matches
 from tests.wdrip.backup_entries import entry
 from tests.workflows.change import helpers as changes
 from tests.world.change_activities import NEW
@@ -126,6 +130,7 @@ async def replay(histories: Iterable[WorkflowHistory]) -> None:
     )
     for history in histories:
         await replayer.replay_workflow(history)
+        assert_history_matches(history)
 
 
 @pytest.mark.parametrize(

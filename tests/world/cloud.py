@@ -362,6 +362,15 @@ class MemoryApi:
     def nodes(self) -> list[NodeState]:
         return [NodeState(name="n1", ready=Health.HEALTHY)]
 
+    def node_pools(self) -> list[dict[str, Any]]:
+        return []
+
+    def list_volumes(self) -> list[dict[str, Any]]:
+        return []
+
+    def list_pods(self, *_: object, **__: object) -> list[dict[str, Any]]:
+        return []
+
     def system_object(self, plural: str, name: str) -> dict[str, Any] | None:
         found = (item for item in self.list_system_objects(plural) if item["metadata"]["name"] == name)
         return next(found, None)

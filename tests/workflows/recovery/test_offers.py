@@ -63,7 +63,7 @@ async def test_nothing_to_approve_and_nothing_to_recover_from_are_refused(stage:
     both = RecoverRequest(date=OLDER, at=datetime.now(UTC), **dict(await stage.ref()))
     assert "conflicts" in await refusal_of(stage.handle.execute_update("recover", both), "at")
     stage.world.store = []
-    assert "itself" in await refusal_of(stage.recover(source=stage.name), "from")
+    assert "itself" in await refusal_of(stage.recover(source=stage.name), "--from")
     error = await failure_of(stage.recover(consented=True))
     assert error.type == PERMANENT
     assert "no backups" in error.message

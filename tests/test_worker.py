@@ -106,8 +106,10 @@ async def histories(stage: Stage, record: ClusterRecord) -> list[dict[str, Any]]
 
 
 async def test_real_activities_create_and_delete_with_the_documented_metrics_and_no_secret_in_a_history(
-    stage: Stage, cloud: MemoryCloud, metrics_address: str
+    stage: Stage, cloud: MemoryCloud, metrics_address: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    # These machines run no etcd, so the delete gives up its last backup at once.
+    monkeypatch.setattr("activities.backup.snapshots.read_members", lambda *_: None)
     record = await create_cluster(stage)
 
     entry = ClusterRecord.model_validate_json(cloud.oss.objects[f"wdrip/clusters/{stage.name}.json"])

@@ -26,8 +26,8 @@ def cluster(stack, tmp_path_factory):
     kubectl, kubeconfig = folder / "kubectl", folder / "config.txt"
     build = ("build", "--kubernetes", NEWEST_VERSION, "--upload", "--extract", "kubectl", str(kubectl))
     stack.wdrip(*build, seconds=1800)
-    config = ExampleConfig(stack, folder).write(NAME)
-    config.write_text(with_version(config.read_text(), NEWEST_VERSION))
+    config = folder / "cluster.yaml"
+    config.write_text(with_version(ExampleConfig(stack, folder).write(NAME).read_text(), NEWEST_VERSION))
     stack.wdrip("create", "--wait", "--config", str(config))
     stack.wdrip("get", "-r", "kubeconfig", "-n", NAME, "-w", str(kubeconfig))
     yield LiveCluster(stack, kubeconfig, NAME, kubectl)
@@ -89,6 +89,36 @@ def test_the_old_master_serves_again_if_its_last_changes_cannot_be_taken(cluster
     assert [master.instance_id for master in cluster.masters()] == [old.instance_id]
     assert writer.longest_silence() > 1, "the API server was never fenced"
     assert writer.lost() == []
+
+
+def test_a_master_that_is_switched_off_is_started_for_its_last_writes(cluster):
+    cluster.await_healthy(1)
+    (old,) = cluster.masters()
+    # Healing would start the machine, and the recorder would upload the write.
+    cluster.stack.wdrip("pause", NAME)
+    cluster.succeed(old.instance_id, "#!/bin/bash\nsystemctl disable --now wdrip-recorder")
+    cluster.kubectl("create", "configmap", "only-on-disk")
+    cluster.ecs.stop_instance(old.instance_id)
+    cluster.stack.until(lambda: cluster.ecs.instance(old.instance_id).status == "Stopped", 120, "the stop")
+
+    cluster.stack.wdrip("recover", NAME, "--yes", seconds=900)
+
+    cluster.stack.wdrip("resume", NAME)
+    assert cluster.get("configmap/only-on-disk")
+
+
+def test_a_delete_by_mistake_is_undone_with_the_last_write(cluster):
+    stack = cluster.stack
+    cluster.await_healthy(1)
+    cluster.kubectl("create", "configmap", "last-word")
+    stack.wdrip("delete", NAME, "--yes", "--wait")
+    stack.wdrip("create", "--wait", "--config", str(cluster.kubeconfig.with_name("cluster.yaml")))
+
+    stack.wdrip("recover", NAME, "-f", NAME, "--yes", seconds=900)
+
+    stack.wdrip("get", "-r", "kubeconfig", "-n", NAME, "-w", str(cluster.kubeconfig))
+    cluster.await_healthy(1)
+    assert cluster.get("configmap/last-word")
 
 
 def test_three_masters_lose_no_acknowledged_write(cluster):

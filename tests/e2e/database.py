@@ -24,6 +24,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata: {name: NAME}
 spec:
+  serviceName: NAME
   selector: {matchLabels: {app: NAME}}
   template:
     metadata: {labels: {app: NAME}}

@@ -94,6 +94,7 @@ def test_the_old_master_serves_again_if_its_last_changes_cannot_be_taken(cluster
 def test_a_master_that_is_switched_off_is_started_for_its_last_writes(cluster):
     cluster.await_healthy(1)
     (old,) = cluster.masters()
+    cluster.stack.wdrip("backup", NAME)
     # Healing would start the machine, and the recorder would upload the write.
     cluster.stack.wdrip("pause", NAME)
     cluster.succeed(old.instance_id, "#!/bin/bash\nsystemctl disable --now wdrip-recorder")

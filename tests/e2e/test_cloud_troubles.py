@@ -7,6 +7,7 @@ import pytest
 
 from activities.runtime.interceptor import translate
 from starters import create, delete, watch
+from starters import key as key_command
 from starters.client.session import find_record
 from tests.credential_server import credential_server
 from tests.e2e.conftest import ExampleConfig
@@ -274,6 +275,10 @@ def test_a_create_and_its_rollback_need_only_the_least_policy(
         stage.configure("value", "credentials", to={"uri": server.uri})
         for key in ("accessKeyId", "accessKeySecret"):
             stage.configure("value", key, to=None)
+        # With temporary credentials, a create needs a verified copy of the encryption key.
+        assert create.main(["--config", stage.cluster_file(name)]) == 2
+        for command in ("export", "verify"):
+            assert key_command.main([command, str(stage.home / "saved.key")]) == 0
         assert STOP[1] in failure(stage, name, capsys)
     assert [call for call in admin.calls()[earlier:] if call["status"] == 403] == []
 

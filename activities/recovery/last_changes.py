@@ -83,12 +83,15 @@ class RecoveryLastChanges(ActivityGroup):
             )
             if is_serving and not reports.has_quorum:
                 raise TemporaryError("the API server works, but no master reports a working etcd member")
+            silent = [master for master in masters if master not in reports.answered]
+            # Healing has already rebooted the masters of a cluster whose quorum it calls lost.
+            stopped += [] if task.plan.only_while_lost else silent
             point = task.plan.point
             planned = LastChanges(
                 revision=(point or task.backup).revision,
                 time=point.time if point else task.backup.taken_at,
                 answered=tuple(master.instance_id for master in reports.answered),
-                silent=tuple(master.instance_id for master in masters if master not in reports.answered),
+                silent=tuple(master.instance_id for master in silent),
                 stopped=() if reports.has_quorum else tuple(master.instance_id for master in stopped),
             )
             return self._copy(task, planned, reports, task.backup.taken_at)
@@ -98,6 +101,8 @@ class RecoveryLastChanges(ActivityGroup):
         """Stop the old API servers, and copy the changes since `catch_up`. Raises as `catch_up` does."""
         reached = _require_caught_up(task)
         with _advising_planned_state(task):
+            if frozen := [instance_id for instance_id in reached.stopped if instance_id in reached.silent]:
+                stop_machines(self._ecs(task), task.record, frozen)
             boots = [partial(_boot, self._ecs(task), instance_id) for instance_id in reached.stopped]
             booted = compress(reached.stopped, run_parallel(boots, len(boots)))
             reports = self._fence(task, reached, [*reached.answered, *booted])

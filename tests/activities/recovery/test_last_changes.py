@@ -228,10 +228,26 @@ def test_a_master_that_is_lost_between_the_passes_is_not_said_to_be_restored_com
     assert (result.revision, result.has_quorum) == (102, False)
 
 
-def test_a_frozen_master_is_waited_for_once(old, recovery):
+def test_a_frozen_master_is_rebooted_and_read(old, recovery, monkeypatch):
+    def start_and_thaw(instance_id):
+        start(instance_id)
+        old.machines.hung.discard(instance_id)
+
+    start = old.machines.start_instance
+    monkeypatch.setattr(old.machines, "start_instance", start_and_thaw)
     old.add("i-1")
     old.machines.hung.add("i-1")
     recovery.cloud.api.down = 1
+    assert old.recover().has_quorum
+    assert old.replayed == [b"/%d" % revision for revision in range(101, old.revision + 1)]
+
+
+def test_a_frozen_master_that_healing_has_rebooted_is_waited_for_once(old, recovery):
+    old.add("i-1")
+    old.machines.hung.add("i-1")
+    old.task = old.task.model_copy(
+        update={"plan": old.task.plan.model_copy(update={"only_while_lost": True})}
+    )
     assert old.recover().source == ""
     assert recovery.operations() == [("i-1", "inspect-old-master")]
 

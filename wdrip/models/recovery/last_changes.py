@@ -37,7 +37,7 @@ class LastChanges(BaseModel):
     silent: tuple[str, ...] = ()
     """The instance ids of the other old masters that ECS reports as running."""
     stopped: tuple[str, ...] = ()
-    """The instance ids of the old masters that were stopped, if the others had no quorum."""
+    """The instance ids of the stopped or silent masters that are booted to be read, for lack of a quorum."""
 
     def describe(self) -> str:
         """Say up to which revision and time the cluster was restored."""

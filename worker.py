@@ -384,9 +384,9 @@ async def serve(config: WdripConfig, environment: Mapping[str, str]) -> None:
 
 
 def allow_many_clusters() -> None:
-    """Tune this process for thousands of workflows and watches, each watch with four connections.
+    """Tune this process for thousands of workflows and watches, each watch with five connections.
 
-    The usual limit of 1,024 open files allows only 250 clusters. asyncio reserves 256 KiB for each TLS
+    The usual limit of 1,024 open files allows only 200 clusters. asyncio reserves 256 KiB for each TLS
     connection, where 32 KiB is enough. With the default GC thresholds, an activity's objects reach the oldest
     generation, and with 1,000 clusters a full collection stops everything for 1.3 s twice a minute.
     """

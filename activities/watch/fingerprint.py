@@ -1,7 +1,7 @@
 """A fingerprint of the parts of a cluster's objects whose change must trigger a pass."""
 
 from collections.abc import Collection, Iterable
-from datetime import datetime
+from datetime import UTC, datetime
 from hashlib import sha256
 from typing import Any
 
@@ -18,6 +18,7 @@ from wdrip.clients.kubernetes.stream import (
     reject_malformed,
 )
 from wdrip.planning.pools.autoscaler.pool import PENDING_GRACE, find_pending_pods
+from wdrip.planning.workloads.host_paths import find_directories, is_job
 
 MAX_OBJECTS = 50_000
 """Per kind: ten times the Nodes that Kubernetes supports."""
@@ -28,6 +29,9 @@ MAX_NAME_LENGTH = 600
 PODS_SECONDS = 10
 """Pods that become pending within the same interval of this length trigger only one pass."""
 
+WRITER_SECONDS = 30
+"""How long a newly scheduled pod with local data counts as a change: longer than a report can be delayed."""
+
 
 class Fingerprint:
     """Tracks the watched objects with a few characters for each, whatever its size."""
@@ -36,11 +40,10 @@ class Fingerprint:
         self._known: dict[Kind, dict[str, str]] = {}
         """By kind and name. A kind that was not read yet is absent."""
         self._autoscaled_pools = set[str]()
-
-    @property
-    def needs_pods(self) -> bool:
-        """True if unscheduled pods matter, because a pool may grow for them."""
-        return bool(self._autoscaled_pools)
+        self._writers = set[str]()
+        """The unscheduled pods that will keep data in a `hostPath`."""
+        self._writer_scheduled: datetime | None = None
+        """When such a pod last got a Node. A pass must see it there, because its data outlasts it."""
 
     def clear(self) -> None:
         self._known.clear()
@@ -50,6 +53,8 @@ class Fingerprint:
         self._known[kind] = {}
         if kind is NODE_POOLS:
             self._autoscaled_pools.clear()
+        elif kind is UNASSIGNED_PODS:
+            self._writers.clear()
         for item in items:
             self.update(kind, item)
 
@@ -62,8 +67,9 @@ class Fingerprint:
                 self._autoscaled_pools.discard(watched.name)
                 if watched.item is not None and "autoscaling" in watched.item["spec"]:
                     self._autoscaled_pools.add(watched.name)
+            is_scheduled = kind is UNASSIGNED_PODS and self._follow_writer(watched)
         if value == known.get(watched.name, ""):
-            return False
+            return is_scheduled
         if not value:  # The object was deleted, or has become irrelevant.
             del known[watched.name]
             return True
@@ -73,6 +79,17 @@ class Fingerprint:
             )
         known[watched.name] = value
         return True
+
+    def _follow_writer(self, watched: WatchedObject) -> bool:
+        """Return True if a pod that keeps data in a `hostPath` has just left the unscheduled pods."""
+        if watched.item is None and watched.name in self._writers:
+            self._writers.remove(watched.name)
+            self._writer_scheduled = datetime.now(UTC)
+            return True
+        pod = watched.item and pod_state(watched.item)
+        if pod and len(self._writers) < MAX_OBJECTS and not is_job(pod) and find_directories([pod], ()):
+            self._writers.add(watched.name)
+        return False
 
     def digest(self, now: datetime, failing: Collection[Kind | None] = ()) -> str:
         """Return a value that changes with every relevant change; empty until all kinds have been read.
@@ -93,6 +110,9 @@ class Fingerprint:
         # rounded to PODS_SECONDS, so that many pods at once trigger only one reconcile pass.
         if newest := max((at for at in self._pod_due_times() if at <= now), default=None):
             parts.append(("pods", "", f"{newest.timestamp() // PODS_SECONDS:.0f}"))
+        # This part expires, because the watch of another Temporal worker would never have it.
+        if self._writer_scheduled and (now - self._writer_scheduled).total_seconds() < WRITER_SECONDS:
+            parts.append(("writer", "", self._writer_scheduled.isoformat()))
         return sha256(repr(sorted(parts)).encode()).hexdigest()
 
     def next_pod_due(self, now: datetime) -> datetime | None:

@@ -137,8 +137,6 @@ class ClusterStreams:
         self._problems: dict[Kind | None, StreamError] = {}
         """By kind; the key None stands for the API server as a whole."""
         self._changed = asyncio.Event()
-        self._needs_pods = asyncio.Event()
-        """Set once unscheduled pods matter."""
 
     async def __aenter__(self) -> Self:
         self._task = asyncio.create_task(self._follow())
@@ -226,9 +224,6 @@ class ClusterStreams:
         """List and watch one kind until cancelled. After an error, back off and list it again."""
         failures = 0
         while True:
-            if kind is UNASSIGNED_PODS:
-                # Pods are not watched until unscheduled pods matter for this cluster.
-                await self._needs_pods.wait()
             try:
                 items, version = await stream.read(kind)
                 self.fingerprint.replace(kind, items)
@@ -256,7 +251,7 @@ class ClusterStreams:
                 # A string is a bookmark: a resource version without a change.
                 version = event if isinstance(event, str) else event.version
                 if not isinstance(event, str) and self.fingerprint.update(kind, event):
-                    self._notify()
+                    self.wake()
                 now = int(asyncio.get_running_loop().time())
                 events_in_second = events_in_second + 1 if now == second else 1
                 second = now
@@ -273,12 +268,7 @@ class ClusterStreams:
             self._problems.pop(kind, None)
         else:
             self._problems[kind] = problem
-        self._notify()
-
-    def _notify(self) -> None:
-        if self.fingerprint.needs_pods:
-            self._needs_pods.set()
-        self._changed.set()
+        self.wake()
 
 
 async def _check_health(stream: ClusterStream) -> None:

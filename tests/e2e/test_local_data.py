@@ -3,6 +3,7 @@
 The tests take one database through a scale-down, the deletion of its Node, and the deletion of its pool.
 """
 
+import time
 from collections.abc import Iterator
 
 import pytest
@@ -21,6 +22,20 @@ pytestmark = [pytest.mark.machines, pytest.mark.long, pytest.mark.timeout(1800)]
 
 NAME = "with-data"
 POOL = "nodepool-01"
+WRITER = """
+apiVersion: v1
+kind: Pod
+metadata: {name: writer}
+spec:
+  terminationGracePeriodSeconds: 1
+  volumes: [{name: data, hostPath: {path: /srv/rows}}]
+  containers:
+  - name: writer
+    image: IMAGE
+    imagePullPolicy: Never
+    command: [/bin/busybox, sleep, "86400"]
+    volumeMounts: [{name: data, mountPath: /data}]
+"""
 
 
 @pytest.fixture(scope="module")
@@ -106,3 +121,20 @@ def test_machine_and_pool_go_after_consent(database: Database) -> None:
     assert cluster.ecs.instance(database.instance_id) is None
     assert "deleted local volumes: orders (claim default/data-orders-0)" in str(cluster.operations())
     cluster.await_status(0)
+
+
+def test_host_path_of_a_pod_that_lived_for_seconds_holds_its_machine(cluster: LiveCluster) -> None:
+    cluster.scale_pool(1)
+    cluster.await_pool("default-nodepool", 1, JOINED_SECONDS)
+    cluster.await_status(0)
+    # Let the passes that follow the join end.
+    time.sleep(45)
+    cluster.kubectl("apply", "-f", "-", stdin=WRITER.replace("IMAGE", busybox_image(OLDEST_VERSION)))
+    cluster.kubectl("wait", "--for=condition=Ready", "pod/writer", "--timeout=120s")
+    time.sleep(15)
+    cluster.kubectl("delete", "pod", "writer")
+
+    cluster.scale_pool(0)
+
+    cluster.await_status(1, "hostPath /srv/rows")
+    assert len(cluster.machines(names.ROLE_WORKER)) == 1

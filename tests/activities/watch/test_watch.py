@@ -20,6 +20,7 @@ from temporalio.testing import ActivityEnvironment
 
 from activities.tasks import WatchResult, WatchTask
 from activities.watch import streams, watch
+from activities.watch.fingerprint import Fingerprint
 from activities.watch.watch import API_DOWN, Watch
 from tests.activities.recovery.recoveries import secrets_of
 from tests.activities.scripted import pod_item
@@ -29,7 +30,7 @@ from tests.world.cloud import MemoryCloud
 from wdrip import names
 from wdrip.clients.kubernetes import stream as cluster_stream
 from wdrip.clients.kubernetes.api import MASTER_SETS, NODE_POOLS, NODES, PODS
-from wdrip.clients.kubernetes.stream import ClusterStream, StreamError, StreamProblem
+from wdrip.clients.kubernetes.stream import ClusterStream, StreamError, StreamProblem, WatchedObject
 from wdrip.errors import TemporaryError
 from wdrip.models.cluster.record import ClusterRecord, Endpoints
 from wdrip.security import pki
@@ -223,6 +224,25 @@ async def test_unschedulable_pod_is_a_change_only_with_an_autoscaled_pool(cluste
     assert await cluster.seen() == waiting
     unschedulable("c", 9)
     assert (await cluster.wait(waiting)).changed
+
+
+@pytest.mark.parametrize(("path", "is_change"), [("/srv/db", True), ("/var/log", False)])
+def test_scheduled_pod_is_a_change_only_if_it_has_local_data(path, is_change) -> None:
+    pod = pod_item("db", "")
+    pod["spec"]["volumes"] = [{"name": "data", "hostPath": {"path": path}}]
+    pod["spec"]["containers"] = [{"name": "db", "volumeMounts": [{"name": "data", "mountPath": "/data"}]}]
+    fingerprint, now = Fingerprint(), datetime.now(UTC)
+    for kind in (cluster_stream.MASTER_SETS, cluster_stream.NODE_POOLS, cluster_stream.NODES):
+        fingerprint.replace(kind, ())
+    fingerprint.replace(cluster_stream.UNASSIGNED_PODS, [WatchedObject("default/db", "1", pod)])
+    before = fingerprint.digest(now)
+
+    assert (
+        fingerprint.update(cluster_stream.UNASSIGNED_PODS, WatchedObject("default/db", "2", None))
+        == is_change
+    )
+    assert (fingerprint.digest(now) != before) == is_change
+    assert fingerprint.digest(now + timedelta(minutes=1)) == before
 
 
 async def test_api_server_outage_and_recovery_are_changes(

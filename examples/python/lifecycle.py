@@ -73,7 +73,10 @@ async def back_up(client: Client, name: str, ref: dict[str, str]) -> dict[str, A
 
 
 async def delete(cluster: WorkflowHandle, ref: dict[str, str]) -> None:
-    """Return when the cluster is gone. Its backups are retained."""
+    """Return when the cluster is gone. Its backups are retained.
+
+    The update fails if the cluster may have local data, unless it has `"delete_local_volumes": True`.
+    """
     await cluster.execute_update("delete", {**ref, "requested_by": REQUESTED_BY})
     await cluster.result()
 

@@ -50,6 +50,7 @@ backup=$(workflow execute --task-queue wdrip --type Backup --workflow-id "$name/
 echo "backed up to $(jq -r .result.path <<<"$backup")"
 
 # The workflow ends when the cluster is gone. Its backups are retained.
+# The update fails if the cluster may have local data, unless it has `delete_local_volumes: true`.
 workflow update execute --workflow-id "$name" --name delete \
   --input "$(jq -c --arg by "$by" '. + {requested_by: $by}' <<<"$ref")" >/dev/null
 workflow result --workflow-id "$name" >/dev/null

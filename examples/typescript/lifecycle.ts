@@ -65,7 +65,10 @@ async function backUp(client: Client, name: string, ref: ClusterRef): Promise<Ba
   });
 }
 
-/** Returns when the cluster is gone. Its backups are retained. */
+/**
+ * Returns when the cluster is gone. Its backups are retained.
+ * The update fails if the cluster may have local data, unless it has `delete_local_volumes: true`.
+ */
 async function remove(cluster: WorkflowHandle, ref: ClusterRef): Promise<void> {
   await cluster.executeUpdate('delete', { args: [{ ...ref, requested_by: REQUESTED_BY }] });
   await cluster.result();

@@ -26,7 +26,7 @@ def stopped_worker_is_left_alone_until_the_pause_ends(cluster: LiveCluster) -> N
     cluster.await_status(3, "StartMachine is held by the pause")
     stack.wdrip("backup", name)
     stack.wdrip("pause", name, "--for", "20s")
-    until = datetime.fromisoformat(stack.progress(name, "full_progress")["pause"]["until"])
+    until = datetime.fromisoformat(stack.progress(name)["pause"]["until"])
     while datetime.now(UTC) < until:
         assert cluster.ecs.instance(worker).status == "Stopped"
         time.sleep(1)

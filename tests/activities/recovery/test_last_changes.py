@@ -163,7 +163,8 @@ def test_the_only_master_is_not_stopped_if_it_misses_the_fence(old, recovery):
     assert recovery.machine("i-1") == (names.ROLE_MASTER, "Running")
 
 
-def test_a_survivor_without_a_quorum_is_read_and_waits_for_no_other_master(old, recovery):
+def test_a_survivor_without_a_quorum_is_read_if_a_reboot_does_not_help_the_other(old, recovery, monkeypatch):
+    monkeypatch.setattr(last_changes, "BOOT_SECONDS", 0.05)
     old.add("i-1", "i-2")
     old.machines.hung.add("i-2")
     old.has_quorum, recovery.cloud.api.down = False, 1

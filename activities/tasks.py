@@ -22,6 +22,7 @@ from wdrip.models.config.network import Network
 from wdrip.models.observation.addon import AddonHealth
 from wdrip.models.package import PackageEntry
 from wdrip.models.reconcile.decision import Act, QuorumLost, Wait
+from wdrip.models.reconcile.local_data import Mount
 from wdrip.models.reconcile.memory import Attempt
 from wdrip.models.recovery.last_changes import LastChanges
 from wdrip.models.recovery.plan import RecoverRequest, RecoveryPlan, Stage
@@ -325,6 +326,8 @@ class WatchResult(_Task):
     """A digest of the watched state, for the next watch."""
     changed: bool = False
     """False if the time was up without a change."""
+    mounts: tuple[Mount, ...] = ()
+    """What the pods that have got a Node since the last result mount there."""
 
 
 class PolicyApprovalTask(_Task):

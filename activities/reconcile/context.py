@@ -36,7 +36,7 @@ from wdrip.planning.facts.blockers import (
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.credentials import forget_denied_attempts
 from wdrip.planning.facts.known_machines import retain_workers
-from wdrip.planning.facts.local_data import mark_restored
+from wdrip.planning.facts.local_data import add_mounts, mark_restored
 from wdrip.planning.facts.symptoms import refresh_memory
 from wdrip.planning.facts.system_events import cloud_blockers
 from wdrip.planning.gates.pause import pause_blockers, record_pauses
@@ -239,6 +239,8 @@ def _prepare_memory(loaded: LoadedMemory, task: Task, notes: list[str]) -> Memor
         # The symptoms in the stale copy may have ended since.
         memory = memory.model_copy(update={"first_seen": {}})
         notes.append("a stale copy of the reconciliation state was read; all grace periods restart")
+    if isinstance(task, PassTask) and task.mounts:
+        memory = add_mounts(memory, task.mounts)
     if task.forget is Forget.ALL:
         # The replaced machines may be held for their data, which only the memory still knows.
         memory = Memory(local_data=mark_restored(memory))

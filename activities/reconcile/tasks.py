@@ -12,6 +12,7 @@ from wdrip.models.events.alerts import Problem
 from wdrip.models.events.event import Event
 from wdrip.models.observation.addon import AddonHealth
 from wdrip.models.reconcile.decision import Act, Decision
+from wdrip.models.reconcile.local_data import Mount
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import ActionNeeded, Attempt, Memory
 from wdrip.models.reconcile.pause import Pause
@@ -71,6 +72,8 @@ class PassTask(_ObservationTask):
     due: AwareDatetime | None = None
     """When the pass was due; None means when it was scheduled."""
     last_step: LastStep = LastStep()
+    mounts: tuple[Mount, ...] = ()
+    """What the watch has reported, and the memory in the bucket lacks."""
     unreported: tuple[Attempt, ...] = ()
     """The attempts since the last status. Each becomes an Event."""
     events: tuple[Event, ...] = Field((), exclude_if=lambda events: not events)

@@ -48,8 +48,8 @@ from wdrip.store.last_changes import read_exported_changes
 ATTEMPTS = 5
 """From this attempt of an activity on, a temporary error ends the recovery. The API may be down meanwhile."""
 
-QUERY_SECONDS = 40
-"""How long a master may take to stop its API server and to await an election."""
+QUERY_SECONDS = 90
+"""How long a master may take to stop its API server, and to await an election or copy its member's data."""
 
 BOOT_SECONDS = 90
 """How long a stopped master may take until it runs commands. After that, it counts as unreadable."""

@@ -1,7 +1,7 @@
 """A fingerprint of the parts of a cluster's objects whose change must trigger a pass."""
 
 from collections.abc import Collection, Iterable
-from datetime import UTC, datetime
+from datetime import datetime
 from hashlib import sha256
 from typing import Any
 
@@ -10,7 +10,7 @@ from wdrip.clients.kubernetes.stream import (
     MASTER_SETS,
     NODE_POOLS,
     NODES,
-    UNASSIGNED_PODS,
+    PENDING_PODS,
     Kind,
     StreamError,
     StreamProblem,
@@ -18,7 +18,6 @@ from wdrip.clients.kubernetes.stream import (
     reject_malformed,
 )
 from wdrip.planning.pools.autoscaler.pool import PENDING_GRACE, find_pending_pods
-from wdrip.planning.workloads.host_paths import find_directories, is_job
 
 MAX_OBJECTS = 50_000
 """Per kind: ten times the Nodes that Kubernetes supports."""
@@ -29,9 +28,6 @@ MAX_NAME_LENGTH = 600
 PODS_SECONDS = 10
 """Pods that become pending within the same interval of this length trigger only one pass."""
 
-WRITER_SECONDS = 30
-"""How long a newly scheduled pod with local data counts as a change: longer than a report can be delayed."""
-
 
 class Fingerprint:
     """Tracks the watched objects with a few characters for each, whatever its size."""
@@ -40,10 +36,6 @@ class Fingerprint:
         self._known: dict[Kind, dict[str, str]] = {}
         """By kind and name. A kind that was not read yet is absent."""
         self._autoscaled_pools = set[str]()
-        self._writers = set[str]()
-        """The unscheduled pods that will keep data in a `hostPath`."""
-        self._writer_scheduled: datetime | None = None
-        """When such a pod last got a Node. A pass must see it there, because its data outlasts it."""
 
     def clear(self) -> None:
         self._known.clear()
@@ -53,8 +45,6 @@ class Fingerprint:
         self._known[kind] = {}
         if kind is NODE_POOLS:
             self._autoscaled_pools.clear()
-        elif kind is UNASSIGNED_PODS:
-            self._writers.clear()
         for item in items:
             self.update(kind, item)
 
@@ -67,9 +57,8 @@ class Fingerprint:
                 self._autoscaled_pools.discard(watched.name)
                 if watched.item is not None and "autoscaling" in watched.item["spec"]:
                     self._autoscaled_pools.add(watched.name)
-            is_scheduled = kind is UNASSIGNED_PODS and self._follow_writer(watched)
         if value == known.get(watched.name, ""):
-            return is_scheduled
+            return False
         if not value:  # The object was deleted, or has become irrelevant.
             del known[watched.name]
             return True
@@ -80,17 +69,6 @@ class Fingerprint:
         known[watched.name] = value
         return True
 
-    def _follow_writer(self, watched: WatchedObject) -> bool:
-        """Return True if a pod that keeps data in a `hostPath` has just left the unscheduled pods."""
-        if watched.item is None and watched.name in self._writers:
-            self._writers.remove(watched.name)
-            self._writer_scheduled = datetime.now(UTC)
-            return True
-        pod = watched.item and pod_state(watched.item)
-        if pod and len(self._writers) < MAX_OBJECTS and not is_job(pod) and find_directories([pod], ()):
-            self._writers.add(watched.name)
-        return False
-
     def digest(self, now: datetime, failing: Collection[Kind | None] = ()) -> str:
         """Return a value that changes with every relevant change; empty until all kinds have been read.
 
@@ -99,20 +77,17 @@ class Fingerprint:
         """
         required = {MASTER_SETS, NODE_POOLS, NODES}
         if self._autoscaled_pools:
-            required.add(UNASSIGNED_PODS)
+            required.add(PENDING_PODS)
         required -= {kind for kind in failing if kind not in self._known}
         if not required or not required.issubset(self._known):
             return ""
         parts = [
-            (kind.path, *item) for kind in required - {UNASSIGNED_PODS} for item in self._known[kind].items()
+            (kind.path, *item) for kind in required - {PENDING_PODS} for item in self._known[kind].items()
         ]
         # A pending pod changes the digest when its grace period ends. Only the latest such time is included,
         # rounded to PODS_SECONDS, so that many pods at once trigger only one reconcile pass.
         if newest := max((at for at in self._pod_due_times() if at <= now), default=None):
             parts.append(("pods", "", f"{newest.timestamp() // PODS_SECONDS:.0f}"))
-        # This part expires, because the watch of another Temporal worker would never have it.
-        if self._writer_scheduled and (now - self._writer_scheduled).total_seconds() < WRITER_SECONDS:
-            parts.append(("writer", "", self._writer_scheduled.isoformat()))
         return sha256(repr(sorted(parts)).encode()).hexdigest()
 
     def next_pod_due(self, now: datetime) -> datetime | None:
@@ -121,7 +96,7 @@ class Fingerprint:
 
     def _pod_due_times(self) -> list[datetime]:
         """Return when the grace period of each pending pod ends; empty unless a pool is autoscaled."""
-        pods = self._known.get(UNASSIGNED_PODS, {}) if self._autoscaled_pools else {}
+        pods = self._known.get(PENDING_PODS, {}) if self._autoscaled_pools else {}
         return [datetime.fromisoformat(at) for at in pods.values()]
 
 
@@ -129,7 +104,7 @@ def _relevant_part(kind: Kind, item: dict[str, Any]) -> str:
     """Return the part of the object whose change must trigger a pass; empty if the object is irrelevant."""
     if kind is NODES:
         return str(item["status"])
-    if kind is UNASSIGNED_PODS:
+    if kind is PENDING_PODS:
         pod = pod_state(item)
         if pod.unschedulable_since is None:
             return ""

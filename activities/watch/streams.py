@@ -10,11 +10,12 @@ from hashlib import sha256
 from typing import Self
 
 from activities.watch.fingerprint import Fingerprint
+from activities.watch.new_mounts import NewMounts
 from wdrip.clients.kubernetes.stream import (
     MASTER_SETS,
     NODE_POOLS,
     NODES,
-    UNASSIGNED_PODS,
+    PENDING_PODS,
     ClusterStream,
     Connect,
     Kind,
@@ -128,6 +129,7 @@ class ClusterStreams:
 
     def __init__(self, connect: Connect) -> None:
         self.fingerprint = Fingerprint()
+        self.mounts = NewMounts()
         self._liveness = LivenessMonitor(self.wake)
         self.last_response = datetime.now(UTC)
         """When the API server last responded; initially the time of creation."""
@@ -195,7 +197,7 @@ class ClusterStreams:
 
     async def _follow_all(self, stream: ClusterStream) -> None:
         """Watch all kinds until the API server becomes unhealthy, then raise StreamError."""
-        kinds = (MASTER_SETS, NODE_POOLS, NODES, UNASSIGNED_PODS)
+        kinds = (MASTER_SETS, NODE_POOLS, NODES, PENDING_PODS)
         tasks = [asyncio.create_task(self._follow_kind(stream, kind)) for kind in kinds]
         tasks.append(asyncio.create_task(self._probe(stream)))
         tasks.append(asyncio.create_task(self._liveness.follow(stream)))
@@ -227,6 +229,8 @@ class ClusterStreams:
             try:
                 items, version = await stream.read(kind)
                 self.fingerprint.replace(kind, items)
+                for item in items:
+                    self.mounts.note(kind, item, is_event=False)
                 self._record_outcome(kind, None)
                 while True:
                     version = await self._watch(stream, kind, version)
@@ -250,8 +254,10 @@ class ClusterStreams:
             async for event in changes:
                 # A string is a bookmark: a resource version without a change.
                 version = event if isinstance(event, str) else event.version
-                if not isinstance(event, str) and self.fingerprint.update(kind, event):
-                    self.wake()
+                if not isinstance(event, str):
+                    has_new_mounts = self.mounts.note(kind, event, is_event=True)
+                    if self.fingerprint.update(kind, event) or has_new_mounts:
+                        self.wake()
                 now = int(asyncio.get_running_loop().time())
                 events_in_second = events_in_second + 1 if now == second else 1
                 second = now

@@ -66,7 +66,7 @@ class Watch:
     @activity.defn
     async def await_change(self, task: WatchTask) -> WatchResult:
         """Return when MasterSet, NodePools or Nodes had a relevant change, when the API server went
-        down or came back, or when the time is up.
+        down or came back, when a pod with local data got a Node, or when the time is up.
 
         Asynchronous, because a Temporal worker runs thousands of these.
         """
@@ -88,7 +88,7 @@ async def wait_for_change(cluster: ClusterStreams, task: WatchTask, pace: RateLi
         shutdown.cancel()
     if change.changed:
         await asyncio.sleep(pace.reserve(asyncio.get_running_loop().time()))
-    return change
+    return change.model_copy(update={"mounts": cluster.mounts.pop(datetime.now(UTC))})
 
 
 async def _detect_change(cluster: ClusterStreams, task: WatchTask) -> WatchResult:
@@ -108,7 +108,9 @@ async def _detect_change(cluster: ClusterStreams, task: WatchTask) -> WatchResul
         # The digest is empty until the first lists are read. Without `task.seen`, they are the baseline.
         baseline = baseline or digest
         allowed_at = _next_report_time(cluster.reported, now)
-        if digest not in ("", baseline) and now >= allowed_at:
+        mounts_due = cluster.mounts.due(now)
+        has_changed = digest != baseline or (mounts_due is not None and now >= mounts_due)
+        if digest and has_changed and now >= allowed_at:
             cluster.reported = [*cluster.reported, now][-MAX_CHANGES:]
             return WatchResult(seen=digest, changed=True)
         # Even if the time is up, wait for the first lists or their failure: the caller needs a baseline.
@@ -118,7 +120,7 @@ async def _detect_change(cluster: ClusterStreams, task: WatchTask) -> WatchResul
         if message != last_message:
             last_message = message
             activity.heartbeat(WaitHeartbeat(waiting_for="a change", since=since, until=until, seen=message))
-        moments = (until, down_at, allowed_at, cluster.fingerprint.next_pod_due(now))
+        moments = (until, down_at, allowed_at, mounts_due, cluster.fingerprint.next_pod_due(now))
         seconds_left = [(at - now).total_seconds() for at in moments if at is not None and at > now]
         await cluster.wait(min(seconds_left, default=DOWN_AFTER_SECONDS))
         await asyncio.sleep(SETTLE_SECONDS)

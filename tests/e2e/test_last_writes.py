@@ -130,3 +130,22 @@ def test_three_masters_lose_no_acknowledged_write(cluster):
     assert writer.lost() == []
     assert writer.longest_silence() < MAX_OUTAGE_SECONDS
     assert "restored all changes of the old masters, up to revision" in printed
+
+
+def test_the_last_of_three_masters_is_read_after_it_has_restarted_without_a_quorum(cluster):
+    cluster.await_healthy(3)
+    last, *released = cluster.masters()
+    cluster.stack.wdrip("backup", NAME)
+    cluster.stack.wdrip("pause", NAME)
+    for master in (last, *released):
+        cluster.succeed(master.instance_id, "#!/bin/bash\nsystemctl disable --now wdrip-recorder")
+    cluster.kubectl("create", "configmap", "on-one-disk")
+    cluster.kubectl("get", "configmap", "on-one-disk")
+    for master in released:
+        cluster.ecs.delete_instance(master.instance_id)
+    cluster.ecs.stop_instance(last.instance_id)
+    cluster.stack.until(lambda: cluster.ecs.instance(last.instance_id).status == "Stopped", 120, "the stop")
+
+    cluster.stack.wdrip("recover", NAME, "--yes", seconds=900)
+
+    assert cluster.get("configmap/on-one-disk")

@@ -27,6 +27,7 @@ apiVersion: v1
 kind: Pod
 metadata: {name: writer}
 spec:
+  nodeName: NODE
   terminationGracePeriodSeconds: 1
   volumes: [{name: data, hostPath: {path: /srv/rows}}]
   containers:
@@ -129,9 +130,12 @@ def test_host_path_of_a_pod_that_lived_for_seconds_holds_its_machine(cluster: Li
     cluster.await_status(0)
     # Let the passes that follow the join end.
     time.sleep(45)
-    cluster.kubectl("apply", "-f", "-", stdin=WRITER.replace("IMAGE", busybox_image(OLDEST_VERSION)))
+    (worker,) = cluster.get("nodes", "-l", f"{names.TAG_NODE_POOL}=default-nodepool")["items"]
+    writer = WRITER.replace("IMAGE", busybox_image(OLDEST_VERSION)).replace(
+        "NODE", worker["metadata"]["name"]
+    )
+    cluster.kubectl("apply", "-f", "-", stdin=writer)
     cluster.kubectl("wait", "--for=condition=Ready", "pod/writer", "--timeout=120s")
-    time.sleep(15)
     cluster.kubectl("delete", "pod", "writer")
 
     cluster.scale_pool(0)

@@ -11,7 +11,7 @@ from wdrip.models.cluster.local_data import LocalData, LocalDataRequest, Release
 from wdrip.models.cluster.progress import StepStatus
 from wdrip.models.cluster.record import Phase
 from wdrip.models.cluster.requests import DeleteRequest
-from wdrip.models.reconcile.local_data import NodeData
+from wdrip.models.reconcile.local_data import LocalVolume, Mount, NodeData
 from workflows.cluster.workflow import Cluster
 
 
@@ -152,3 +152,22 @@ async def test_a_release_of_no_machine_is_rejected(stage: Stage) -> None:
     await stage.start_running()
     request = ReleaseRequest(**dict(await stage.ref()))
     assert "machines: is empty" in await rejection(stage.handle.execute_update(Cluster.release, request))
+
+
+async def test_the_data_of_pods_that_came_and_went_during_a_step_is_remembered(stage: Stage) -> None:
+    await stage.start_running(workers=1)
+    *_, worker = stage.world.cluster.nodes
+    stage.world.fail("launch_master", Fault.HANGS)
+    stage.world.cluster.scale(3)
+    await stage.until_called("launch_master")
+    for path in ("/srv/a", "/srv/b"):
+        stage.world.new_mounts.append(Mount(node=worker, volume=LocalVolume(name=path, writer="shop/db")))
+        await stage.until_seen("reported", lambda: not stage.world.new_mounts)
+
+    stage.world.lift_faults()
+
+    def remembered():
+        (stored,) = stage.world.memories.values()
+        return [volume.name for volume in stored.memory.local_data.get(worker, ())]
+
+    await stage.until_seen("remembered", lambda: remembered() == ["/srv/a", "/srv/b"])

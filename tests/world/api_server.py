@@ -215,6 +215,8 @@ def _bookmark(version: int) -> Json:
 
 
 def _is_selected(request: web.Request, item: Json) -> bool:
+    if request.query.get("fieldSelector") == "status.phase=Pending":
+        return item.get("status", {}).get("phase") == "Pending"
     return request.path != PODS or not item["spec"].get("nodeName")
 
 

@@ -64,6 +64,9 @@ class ReconcileActivities:
                 objects, seen = current, sha256(repr(sorted(current.items())).encode()).hexdigest()
             changed = bool(task.seen) and seen != task.seen
             over = task.until is not None and datetime.now(UTC) >= task.until
+            if mounts := tuple(self._world.new_mounts):
+                self._world.new_mounts.clear()
+                return WatchResult(seen=seen, changed=True, mounts=mounts)
             if changed or over or self._cluster.ticked >= activity.info().scheduled_time:
                 return WatchResult(seen=seen, changed=changed)
             self._world.quiet_watches.add((activity.info().workflow_run_id, activity.info().activity_id))

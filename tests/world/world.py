@@ -24,6 +24,7 @@ from wdrip.models.cluster.record import ClusterRecord, MachineRecord
 from wdrip.models.config.backup_policy import BackupPolicy
 from wdrip.models.events.event import Event
 from wdrip.models.observation.addon import AddonHealth
+from wdrip.models.reconcile.local_data import Mount
 from wdrip.models.reconcile.stored_memory import StoredMemory
 from wdrip.planning.create.addons import report_healthy
 
@@ -131,6 +132,8 @@ class World:
     """Further text of a rejected call."""
     is_hanging: bool = False
     """Whether a call hangs, or has since the faults were last lifted."""
+    new_mounts: list[Mount] = field(default_factory=list)
+    """What the next watch reports of pods that no pass can see."""
     quiet_watches: set[tuple[str, str]] = field(default_factory=set)
     """Run id and activity id of the watches that have compared the cluster and found no change."""
     calls: list[str] = field(default_factory=list)

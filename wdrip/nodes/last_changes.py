@@ -38,7 +38,8 @@ def inspect_old_master(
 
     fence: a recovery's attempt id. If given, the master's API server and kubelet are stopped first.
     expects_quorum: wait for an election, if the member has no leader.
-    starts_member: start the member if it is stopped and still has its data.
+    starts_member: start the member if it is stopped and still has its data. If it then does not respond, a
+        copy of its data is read.
     """
     return render(
         "fence-api-server" if fence else "inspect-old-master",
@@ -50,7 +51,7 @@ def inspect_old_master(
             "PREFIX": "",
         },
         script="inspect-old-master",
-        parts=("etcd", "checkpoints"),
+        parts=("etcd", "checkpoints", "snapshot", "member-copy"),
         caches_success=False,
     )
 
@@ -90,7 +91,7 @@ def export_changes(
             "DATE": "last-changes",
             **upload_parameters(upload_id, urls, _PART_BYTES),
         },
-        parts=("etcd", "snapshot", "upload", "send"),
+        parts=("etcd", "snapshot", "member-copy", "upload", "send"),
         private=part_url_files(urls),
     )
 

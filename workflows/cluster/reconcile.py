@@ -159,6 +159,7 @@ class Reconciler:
             seed=state.seed,
             forget=state.forget,
             last_step=LastStep(key=state.last_step, repeated=state.repeated, quiet=state.quiet),
+            mounts=tuple(state.mounts),
             unwritten=sizes_failure,
             scale_failure=cluster.run.scale_failure,
             unreported=tuple(state.unreported),

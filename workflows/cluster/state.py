@@ -35,6 +35,7 @@ from wdrip.models.cluster.requests import CreateRequest, DeleteRequest, ScaleReq
 from wdrip.models.events.stream import EventStream
 from wdrip.models.observation.addon import AddonHealth
 from wdrip.models.reconcile.decision import Act, Wait
+from wdrip.models.reconcile.local_data import Mount
 from wdrip.models.reconcile.memory import ActionNeeded, Attempt, Memory, Outcome, latest_attempts
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.models.recovery.plan import Offer
@@ -108,6 +109,8 @@ class ReconcileState(BaseModel):
     """What the last pass observed; None before the first."""
     seen: str = ""
     """A digest of what the last watch observed. The next watch compares with it, so no change is missed."""
+    mounts: list[Mount] = Field(default_factory=list)
+    """What the watch has reported, until a pass has written it to the bucket."""
     scale: ScaleRequest | None = None
     """An accepted `scale` that has not been written to the MasterSet yet."""
     operations: list[Operation] = Field(default_factory=list)
@@ -152,6 +155,7 @@ class ReconcileState(BaseModel):
             # The pass has saved the memory to the bucket, so drop the changes that were waiting for that.
             self.memory_version = max(self.memory_version, found.memory_version)
             self.forget, self.seed = Forget.NOTHING, None
+            self.mounts = [mount for mount in self.mounts if mount not in task.mounts]
             # Keep recent attempts: a cancelled activity may still overwrite them in the bucket.
             if self.attempts_at is None or now - self.attempts_at > _LATE_WRITE_WINDOW:
                 self.attempts = []
@@ -168,6 +172,7 @@ class ReconcileState(BaseModel):
         nodes are the same, so their memory is preserved."""
         fresh = ReconcileState(
             operations=self.operations,
+            mounts=self.mounts,
             memory_version=self.memory_version,
             forget=Forget.MASTERS if in_place else Forget.ALL,
         )

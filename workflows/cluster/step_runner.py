@@ -102,6 +102,7 @@ class StepRunner:
         jobs = [
             self._watch(step, info, task, attempts, sizes_failure),
             self._run_and_record(step, info, task),
+            self._cluster.wakeup.keep_watching(self._cluster.record.key, lambda: task.ended),
         ]
         if step.step.traits.stops_on_pause:
             jobs.append(self._preempt_on_pause(task))
@@ -181,8 +182,7 @@ class StepRunner:
         if await _ends_within(task, timedelta(seconds=10 if report else 20)):
             return
         stalled = self._cluster.state.events.alerts.stalled
-        # Start the first watch even if the step has just ended: recorded histories count its activity id.
-        while True:
+        while not task.ended:
             watch = self._start_watch(step, info, attempts, sizes_failure, stalled)
             try:
                 await _until_either_ends(task, watch)

@@ -1,6 +1,7 @@
 """The wait between two passes. A change in the cluster, a request or a timer ends it."""
 
 from collections.abc import Callable
+from contextlib import suppress
 from datetime import datetime, timedelta
 
 from temporalio import workflow
@@ -12,6 +13,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.watch.watch import Watch
     from wdrip.models.cluster.record import ClusterKey
     from wdrip.names import Queue
+    from wdrip.planning.facts.local_data import MAX_NEW_MOUNTS
 from workflows.cluster.state import ReconcileState
 from workflows.common.failures import describe_failure
 from workflows.common.run_activity import ABANDON, RETRY, get_task_queue, ignore_result, run_activity
@@ -29,6 +31,9 @@ _WATCH_GRACE = timedelta(minutes=2)
 _WATCH_HEARTBEAT_TIMEOUT = timedelta(seconds=48)
 """Another worker takes over the watches of a killed one within a minute. No change is missed meanwhile,
 because a watch compares with the previous observation."""
+
+_RESTART_PAUSE = timedelta(seconds=15)
+"""The least time between two watches during a step. The worker keeps the streams open for longer."""
 
 
 class Wakeup:
@@ -52,9 +57,7 @@ class Wakeup:
                 # Skip one iteration. A watch that always fails would otherwise cause a busy loop of passes.
                 workflow.logger.warning("the watch ended: %s", describe_failure(error))
                 return
-            self._state.seen = watch.result().seen
-            if watch.result().changed:
-                self._state.quiet = 0  # Resets the backoff between passes.
+            self._remember(watch.result())
         if not self._state.seen:
             await self._read_baseline(cluster)
         if self._watch is None:
@@ -68,6 +71,25 @@ class Wakeup:
                 retry_policy=RETRY,
                 cancellation_type=ABANDON,
             )
+
+    async def keep_watching(self, cluster: ClusterKey, has_ended: Callable[[], bool]) -> None:
+        """Restart the watch until a step has ended, so that it notes the pods that start meanwhile."""
+        while True:
+            await workflow.wait_condition(lambda: has_ended() or bool(self._watch and self._watch.done()))
+            if has_ended() or not self._state.seen:
+                return
+            await self.ensure_watch(cluster)
+            with suppress(TimeoutError):
+                await workflow.wait_condition(
+                    has_ended, timeout=_RESTART_PAUSE, timeout_summary="Pause before the next watch"
+                )
+
+    def _remember(self, result: WatchResult) -> None:
+        state = self._state
+        state.seen = result.seen
+        state.mounts = [*state.mounts, *result.mounts][:MAX_NEW_MOUNTS]
+        if result.changed:
+            state.quiet = 0  # Resets the backoff between passes.
 
     def stop_watch(self) -> None:
         if self._watch is not None:
@@ -128,6 +150,6 @@ class Wakeup:
             change = await run_activity(
                 Watch.await_change, task, summary, _WATCH_HEARTBEAT_TIMEOUT, Queue.WATCHES, ABANDON
             )
-            self._state.seen = change.seen
+            self._remember(change)
         except FailureError as error:
             workflow.logger.warning("the watch could not be started: %s", describe_failure(error))

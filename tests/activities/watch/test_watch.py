@@ -20,7 +20,6 @@ from temporalio.testing import ActivityEnvironment
 
 from activities.tasks import WatchResult, WatchTask
 from activities.watch import streams, watch
-from activities.watch.fingerprint import Fingerprint
 from activities.watch.watch import API_DOWN, Watch
 from tests.activities.recovery.recoveries import secrets_of
 from tests.activities.scripted import pod_item
@@ -30,7 +29,7 @@ from tests.world.cloud import MemoryCloud
 from wdrip import names
 from wdrip.clients.kubernetes import stream as cluster_stream
 from wdrip.clients.kubernetes.api import MASTER_SETS, NODE_POOLS, NODES, PODS
-from wdrip.clients.kubernetes.stream import ClusterStream, StreamError, StreamProblem, WatchedObject
+from wdrip.clients.kubernetes.stream import ClusterStream, StreamError, StreamProblem
 from wdrip.errors import TemporaryError
 from wdrip.models.cluster.record import ClusterRecord, Endpoints
 from wdrip.security import pki
@@ -226,23 +225,44 @@ async def test_unschedulable_pod_is_a_change_only_with_an_autoscaled_pool(cluste
     assert (await cluster.wait(waiting)).changed
 
 
-@pytest.mark.parametrize(("path", "is_change"), [("/srv/db", True), ("/var/log", False)])
-def test_scheduled_pod_is_a_change_only_if_it_has_local_data(path, is_change) -> None:
-    pod = pod_item("db", "")
-    pod["spec"]["volumes"] = [{"name": "data", "hostPath": {"path": path}}]
+def starting_pod(name, volume):
+    pod = pod_item(name, MASTER)
+    pod["spec"]["volumes"] = [{"name": "data", **volume}]
     pod["spec"]["containers"] = [{"name": "db", "volumeMounts": [{"name": "data", "mountPath": "/data"}]}]
-    fingerprint, now = Fingerprint(), datetime.now(UTC)
-    for kind in (cluster_stream.MASTER_SETS, cluster_stream.NODE_POOLS, cluster_stream.NODES):
-        fingerprint.replace(kind, ())
-    fingerprint.replace(cluster_stream.UNASSIGNED_PODS, [WatchedObject("default/db", "1", pod)])
-    before = fingerprint.digest(now)
+    return {**pod, "status": {"phase": "Pending"}}
 
-    assert (
-        fingerprint.update(cluster_stream.UNASSIGNED_PODS, WatchedObject("default/db", "2", None))
-        == is_change
-    )
-    assert (fingerprint.digest(now) != before) == is_change
-    assert fingerprint.digest(now + timedelta(minutes=1)) == before
+
+@pytest.mark.parametrize(
+    ("volume", "reported"),
+    [
+        ({"hostPath": {"path": "/srv/db"}}, "/srv/db"),
+        ({"hostPath": {"path": "/var/cache/db"}}, "/var/cache/db"),
+        ({"persistentVolumeClaim": {"claimName": "rows"}}, "default/rows"),
+    ],
+)
+async def test_mounts_of_a_starting_pod_are_reported_once(cluster: WatchedCluster, volume, reported) -> None:
+    pool = node_pool("default-nodepool")
+    pool["spec"]["infra"] = {"dataDisks": [{"size": 20, "mountPath": "/var/cache"}]}
+    cluster.server.put(NODE_POOLS, pool)
+    worker, before = Watch(cluster.clients), await cluster.seen()
+    waiting = asyncio.create_task(cluster.wait(before, worker=worker))
+    await cluster.wait_for_heartbeat("no change")
+    cluster.server.put(PODS, starting_pod("logs", {"hostPath": {"path": "/var/log"}}))
+    cluster.server.put(PODS, starting_pod("db", volume))
+
+    result = await waiting
+
+    assert (result.changed, result.seen) == (True, before)
+    assert [(one.node, one.volume.claim or one.volume.name) for one in result.mounts] == [(MASTER, reported)]
+    cluster.server.put(PODS, starting_pod("db", volume))
+    assert await cluster.wait(before, seconds=0.3, worker=worker) == WatchResult(seen=before)
+    for cached, _, _ in worker._streams._cache.values():
+        cached.stop()
+
+
+async def test_pod_that_never_starts_is_no_change_for_each_new_watch(cluster: WatchedCluster) -> None:
+    cluster.server.put(PODS, starting_pod("db", {"hostPath": {"path": "/srv/db"}}))
+    assert not (await cluster.wait(await cluster.initial(), seconds=0.5)).changed
 
 
 async def test_api_server_outage_and_recovery_are_changes(
@@ -459,7 +479,7 @@ async def test_whole_objects_are_streamed_or_else_listed_for_the_rest_of_the_ses
         for kind, expected in (
             (cluster_stream.NODES, [MASTER]),
             (cluster_stream.NODE_POOLS, ["default-nodepool"]),
-            (cluster_stream.UNASSIGNED_PODS, []),
+            (cluster_stream.PENDING_PODS, []),
         ):
             found, version = await stream.read(kind)
             assert ([item.name for item in found], version) == (expected, str(stub.version))

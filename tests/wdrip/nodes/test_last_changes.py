@@ -152,6 +152,21 @@ def test_a_member_without_a_quorum_is_read(move):
     assert read_pods(move.new) == expected
 
 
+def test_a_member_that_waits_for_a_quorum_after_a_restart_is_read_from_a_copy(move):
+    member, expected = inspect(move.old), read_pods(move.old)
+    move.old.etcdctl("member", "add", "absent", f"--peer-urls=https://{move.old.ip}:2390")
+    move.old.run("systemctl stop etcd")
+
+    assert inspect(move.old, starts_member=True)[:-1] == member._replace(has_quorum=False)[:-1]
+    move.copy(0, has_quorum=False)
+
+    assert read_pods(move.new) == expected
+    assert not move.old.path("/var/lib/wdrip/snapshots/member-copy").exists()
+    # The member itself must still wait for the others, in case they come back.
+    with pytest.raises(subprocess.CalledProcessError):
+        move.old.etcdctl("--command-timeout=2s", "put", "a", "b")
+
+
 def test_changes_that_the_bucket_has_altered_are_refused(move):
     path, exported = move.export(move.since)
     path.write_bytes(path.read_bytes()[:-16])

@@ -106,7 +106,8 @@ MASTER_SETS = Kind(kubernetes.MASTER_SETS)
 NODE_POOLS = Kind(kubernetes.NODE_POOLS)
 NODES = Kind(kubernetes.NODES, table=True)
 PODS = Kind(kubernetes.PODS)
-UNASSIGNED_PODS = Kind(kubernetes.PODS, selector="fieldSelector=spec.nodeName%3D")
+PENDING_PODS = Kind(kubernetes.PODS, selector="fieldSelector=status.phase%3DPending")
+"""The pods that wait for a Node, and those that have one but have not started yet."""
 
 
 @dataclass(frozen=True)

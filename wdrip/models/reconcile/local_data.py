@@ -44,6 +44,13 @@ class LocalVolume(WorkflowState):
         return f"{self.name} ({self.describe()})" if self.claim and self.name else self.describe()
 
 
+class Mount(WorkflowState):
+    """A claim or a directory that a pod was seen to mount on a Node."""
+
+    node: str
+    volume: LocalVolume
+
+
 class NodeData(WorkflowState):
     """What ties workloads to one Node."""
 

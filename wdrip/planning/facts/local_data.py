@@ -11,13 +11,16 @@ from pydantic import ValidationError
 from wdrip.models.api.node_pool import NodePoolSpec
 from wdrip.models.observation.cluster import ClusterObservation
 from wdrip.models.observation.workload import PodState
-from wdrip.models.reconcile.local_data import LocalVolume, NodeData
+from wdrip.models.reconcile.local_data import LocalVolume, Mount, NodeData
 from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.facts.topology import instance_of
-from wdrip.planning.workloads.host_paths import find_directories, is_job
+from wdrip.planning.workloads.host_paths import find_directories, is_job, may_have_data
 
 MAX_VOLUMES = 10
 """Of each kind that `_select_to_remember` limits, for each machine. One is enough to hold it."""
+
+MAX_NEW_MOUNTS = 100
+"""How many mounts wait for the next pass. That pass finds the others if their pods still exist."""
 
 MAX_ABSENT = 200
 """For how many machines that ECS does not list the data is remembered. ECS may omit one by mistake."""
@@ -47,6 +50,18 @@ def note_pods(
     new = sorted(mounted.difference(volume.claim for volume in known))
     directories = find_directories((pod for pod in pods if not is_job(pod)), remembered, disks)
     return (*known, *(LocalVolume(name="", claim=claim, by_mount=True) for claim in new), *directories)
+
+
+def add_mounts(memory: Memory, mounts: Iterable[Mount]) -> Memory:
+    """Return the memory with the mounts of pods that may be gone by now."""
+    data, disks = dict(memory.local_data), find_data_disks(memory)
+    for mount in mounts:
+        known, new = data.get(mount.node, ()), mount.volume
+        if new.is_directory and not may_have_data(new.name, disks.get(instance_of(mount.node), ())):
+            continue
+        if not any((one.claim or one.name) == (new.claim or new.name) for one in known):
+            data[mount.node] = _select_to_remember((*known, new))
+    return memory.model_copy(update={"local_data": data})
 
 
 def update_local_data(

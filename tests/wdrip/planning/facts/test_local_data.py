@@ -1,10 +1,10 @@
 """The memory of local data is bounded, and forgets nothing because something is missing from a list."""
 
 from tests.wdrip.planning.healing_helpers import pool_of
-from wdrip.models.reconcile.local_data import LocalVolume, NodeData
+from wdrip.models.reconcile.local_data import LocalVolume, Mount, NodeData
 from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.facts.known_machines import retain_workers
-from wdrip.planning.facts.local_data import MAX_ABSENT, MAX_VOLUMES, update_local_data
+from wdrip.planning.facts.local_data import MAX_ABSENT, MAX_VOLUMES, add_mounts, update_local_data
 from wdrip.planning.workloads.volumes import VolumeLocations
 
 DIRECTORY = LocalVolume(name="/srv/db", by_mount=True, writer="shop/db-0")
@@ -56,3 +56,11 @@ def test_what_older_versions_remembered_still_holds_machines():
         LocalVolume(name="", claim="shop/data", by_mount=True),
     )
     assert (memory.lost_volumes, bool(memory.recall_data("10.0.0.1.i-b").unknown)) == (("i-c", "i-b"), True)
+
+
+def test_a_reported_mount_is_added_once_unless_it_is_on_a_data_disk_of_another_pool():
+    reported = (DIRECTORY, VOLUME.model_copy(update={"name": ""}), LocalVolume(name="/var/log"), DIRECTORY)
+    memory = add_mounts(
+        Memory(local_data={"a": (VOLUME,)}), [Mount(node="a", volume=one) for one in reported]
+    )
+    assert memory.local_data == {"a": (VOLUME, DIRECTORY)}

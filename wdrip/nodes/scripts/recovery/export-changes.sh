@@ -4,7 +4,7 @@
 endpoint=https://$WDRIP_IP:2379
 work=$SNAPSHOTS/$WDRIP_DATE
 MAX_WATCH_KIB=$((256 << 10))
-trap 'rm -rf "$work"' EXIT
+trap 'drop_copy; rm -rf "$work"' EXIT
 
 # Both programs read etcdctl's JSON with each `{` turned into a line break.
 # shellcheck disable=SC2016 # awk's variables
@@ -82,6 +82,7 @@ mkdir "$work"
 # After a read with the quorum, the member has applied every committed write.
 [[ $WDRIP_QUORUM == no ]] || wait_until 10 "etcd's quorum" etcd_at "$endpoint" get / ||
     fail "$NOT_IN_TIME" "etcd has lost its quorum"
+[[ $WDRIP_QUORUM == yes ]] || etcd_at "$endpoint" endpoint status &>/dev/null || serve_copy || true
 status=$(etcd_at "$endpoint" endpoint status --write-out=json) || fail "$NOT_IN_TIME" "etcd does not respond"
 revision=$(field revision <<<"$status")
 ((revision >= WDRIP_SINCE)) || fail 1 "etcd is at revision $revision, before $WDRIP_SINCE"

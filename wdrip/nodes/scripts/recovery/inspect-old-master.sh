@@ -1,6 +1,7 @@
 #!/bin/bash
 # Prints the state of this master's etcd member, if it responds. With WDRIP_FENCE, it first stops the API server.
 endpoint=https://$WDRIP_IP:2379
+trap drop_copy EXIT
 
 # Without its kubelet, the API server stays down until unfence-api-server.sh runs or the machine restarts.
 fence_api_server() {
@@ -19,22 +20,22 @@ fence_api_server() {
     say "the API server is stopped"
 }
 
-# Without its write-ahead log, a member has nothing to read, and might start as an empty cluster.
 start_member() {
-    compgen -G "/var/lib/etcd/member-data/member/wal/*.wal" >/dev/null || return 0
+    has_member_data || return 0
     systemctl start --no-block etcd || return 0
-    wait_until "$WDRIP_START_SECONDS" "etcd to respond" etcd_at "$endpoint" endpoint status || true
+    wait_until "$WDRIP_START_SECONDS" "etcd to respond" etcd_at "$endpoint" endpoint status || serve_copy || true
 }
 
 [[ -z $WDRIP_FENCE ]] || fence_api_server
 ((WDRIP_START_SECONDS == 0)) || start_member
-process=$(find_member_process)
+process=${copy_process:-$(find_member_process)}
 if ((process == 0)) || ! status=$(etcd_at "$endpoint" endpoint status --write-out=json); then
     say "etcd does not respond"
     exit 0
 fi
 quorum=false
-if wait_until "$WDRIP_QUORUM_SECONDS" "etcd's quorum" etcd_at "$endpoint" --command-timeout=2s get /; then
+if [[ -z $copy_process ]] &&
+    wait_until "$WDRIP_QUORUM_SECONDS" "etcd's quorum" etcd_at "$endpoint" --command-timeout=2s get /; then
     quorum=true
     # After that read, the member has applied every committed write.
     status=$(etcd_at "$endpoint" endpoint status --write-out=json)

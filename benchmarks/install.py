@@ -50,7 +50,8 @@ def measure(folder: Path) -> list[Ratio]:
 
 
 def _render(url: str, sha256: str, version: str, repository: str) -> str:
-    return launch(install_package(url, sha256, version, repository, control_plane=False), _WAIT_SECONDS)
+    operation = install_package(url, sha256, version, repository, control_plane=False)
+    return "".join(launch(operation, _WAIT_SECONDS))
 
 
 def _render_released(code: Path, *arguments: str) -> str:

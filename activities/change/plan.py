@@ -7,7 +7,7 @@ from temporalio import activity
 
 from activities.change.local_data import with_local_data
 from activities.change.preflight.run import check_rollback, run_preflight
-from activities.create.validation import require_command_fits, require_size
+from activities.create.validation import require_size
 from activities.machine.etcd_members import read_members
 from activities.machine.lookup import machines_in_service
 from activities.machine.references import require_references
@@ -115,10 +115,8 @@ def _plan_forward(
     plan = plan.model_copy(update={"warnings": [*warnings, *plan.warnings], "notes": [*plan.notes, *notes]})
     if not plan.stages:
         return plan
-    if config is not None:
-        require_command_fits(config, config.kubernetes.version.removeprefix("v"))
-        if config.iaas.tags.keys() - record.config.iaas.tags.keys():
-            require_room_for_tags(config.iaas.tags, read_stored_objects(clients, record))
+    if config is not None and config.iaas.tags.keys() - record.config.iaas.tags.keys():
+        require_room_for_tags(config.iaas.tags, read_stored_objects(clients, record))
     if any(stage.kind.replaces_machines for stage in plan.stages):
         notes = require_references(
             clients.ecs(record.provider), (config or record.config).iaas, record.vpc_id

@@ -11,7 +11,6 @@ from ipaddress import IPv4Network
 from cryptography import x509
 
 from activities.machine.references import has_references, require_references
-from activities.machine.run_command import LAUNCHER_SECONDS
 from activities.store.packages import read_manifest, read_package_index
 from activities.support.clients import Clients
 from wdrip import names
@@ -28,8 +27,6 @@ from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.optional_addon import enabled_addons
 from wdrip.models.config.provider import Provider
 from wdrip.models.package import PackageEntry
-from wdrip.nodes.launcher import launch
-from wdrip.nodes.registries import configure_registries
 from wdrip.planning.create import arguments, availability
 from wdrip.planning.create.images import require_image_runs
 from wdrip.planning.create.network import list_problems
@@ -325,21 +322,11 @@ def _require_routable_sources(config: ClusterConfig) -> None:
 
 
 def require_registries(config: ClusterConfig) -> None:
-    """Raise InvalidInput unless machines can receive and use `runtime.registries`."""
-    registries = config.runtime.registries
-    for index, registry in enumerate(registries):
+    """Raise InvalidInput if a certificate in `runtime.registries` is damaged."""
+    for index, registry in enumerate(config.runtime.registries):
         try:
             if registry.ca:
                 x509.load_pem_x509_certificates(registry.ca.encode())
         except ValueError:
             field, remedy = f"runtime.registries[{index}].ca", "copy the whole file below `ca: |`"
             raise InvalidInput(field, "has a damaged certificate", remedy) from None
-    try:
-        # This only builds the command, to check its size.
-        launch(configure_registries(registries), LAUNCHER_SECONDS)
-    except ValueError:
-        raise InvalidInput(
-            "runtime.registries",
-            "is too long to be sent to a machine with Cloud Assistant",
-            "shorten each `ca` to the one root certificate that is needed",
-        ) from None

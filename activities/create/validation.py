@@ -5,20 +5,13 @@ from datetime import UTC, datetime, timedelta
 from temporalio import activity
 
 from activities.create.checklist import Candidate, require_all
-from activities.create.first_master import kubeadm_input
-from activities.machine.run_command import LAUNCHER_SECONDS
 from activities.store.node_setups import read_uploaded_setups
 from activities.support.clients import ActivityGroup
 from activities.tasks import ValidationResult
-from wdrip import names
 from wdrip.errors import InvalidInput, UnreachableError
-from wdrip.models.cluster.record import MachineRecord
 from wdrip.models.cluster.requests import CreateRequest
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.provider import Provider
-from wdrip.nodes.kubeadm import init_config
-from wdrip.nodes.launcher import launch
-from wdrip.nodes.recovery_operations import prepare_restored
 from wdrip.store.keys.wrapped import ensure_copied_key
 from wdrip.store.second_copies import require_second_bucket
 
@@ -55,7 +48,6 @@ class Validation(ActivityGroup):
         notes = require_all(candidate)
         choice = candidate.software
         require_second_bucket(provider, config.backup)
-        require_command_fits(config, choice.package.versions.kubernetes)
         ensure_copied_key(provider, candidate.bucket)
         return ValidationResult(
             asked=choice.asked,
@@ -93,25 +85,3 @@ def require_size(config: ClusterConfig) -> None:
             f"has {size} characters, and at most {MAX_CONFIG_CHARACTERS} are accepted",
             "shorten its longest texts, e.g. `kubernetes.oidc.ca` to the one certificate that is needed",
         )
-
-
-def require_command_fits(config: ClusterConfig, kubernetes: str) -> None:
-    """Raise InvalidInput if kubeadm's configuration is too large for one Cloud Assistant command."""
-    longest = MachineRecord(
-        instance_id="i-" + "0" * 20,
-        private_ip="255.255.255.255",
-        zone_id=config.iaas.zoneid,
-        role=names.ROLE_MASTER,
-    )
-    settings = kubeadm_input(config, f"v{kubernetes}", longest, ("255.255.255.253", "255.255.255.254"))
-    # Test the recovery's command, which is longer than the create's: every cluster must be recoverable.
-    operation = prepare_restored(init_config(settings), longest.node_name, settings.endpoint_name)
-    try:
-        # This only builds the command, to check its size.
-        launch(operation, LAUNCHER_SECONDS)
-    except ValueError:
-        raise InvalidInput(
-            "config",
-            "is too long for the command that starts the control plane",
-            "shorten or remove some of sans, kubernetes.kubelet and the extraArgs",
-        ) from None

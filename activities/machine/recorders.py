@@ -174,6 +174,5 @@ class Recorders:
     def _logging_failure(self) -> Iterator[None]:
         try:
             yield
-        # ValueError: the security token is too long for a command.
-        except (WdripError, ValueError) as error:
+        except WdripError as error:
             activity.logger.warning("the recorders of %s were not updated: %s", self._record.name, error)

@@ -5,6 +5,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from time import monotonic
 from uuid import uuid4
 
@@ -115,7 +116,7 @@ def run_operation(
             )
         if result.exit_code == 0:
             return result.output
-        if result.exit_code in (ExitCode.STILL_RUNNING, ExitCode.INTERRUPTED):
+        if result.exit_code in (ExitCode.STILL_RUNNING, ExitCode.INTERRUPTED, ExitCode.SCRIPT_DAMAGED):
             _check_deadline(operation, instance_id, result.output)
             continue
         raise _script_error(operation, instance_id, result.exit_code, result.output)
@@ -156,12 +157,15 @@ def query_machine(ecs: EcsClient, instance_id: str, operation: NodeOperation, se
     now = monotonic()
     finish_by, start_by = now + seconds, now + min(seconds, START_SECONDS)
     started = False
+    send = partial(_send_launcher, ecs, instance_id, operation, seconds, max(seconds, MIN_COMMAND_SECONDS))
     try:
-        invocation = _send_launcher(ecs, instance_id, operation, seconds, max(seconds, MIN_COMMAND_SECONDS))
+        invocation = send()
         while monotonic() < (finish_by if started else start_by):
             result = ecs.command_result(invocation, instance_id)
             started = started or (result is not None and result.started)
-            if result is not None and result.finished:
+            if result is not None and result.exit_code == ExitCode.SCRIPT_DAMAGED:
+                invocation = send()
+            elif result is not None and result.finished:
                 return QueryResult(started, result.output if result.exit_code == 0 else None)
             pause(quick_interval(monotonic() - now))
     except (QuotaExceededError, ThrottledError, ForbiddenError, CredentialsError, InvalidInput) as error:
@@ -216,15 +220,13 @@ def _run_launcher(
 def _send_launcher(
     ecs: EcsClient, instance_id: str, operation: NodeOperation, wait_seconds: int, timeout_seconds: int
 ) -> str:
-    """Send the launcher, and return the invocation id."""
-    return ecs.run_command(
-        instance_id,
-        launch(operation, wait_seconds),
-        name=operation.name,
-        timeout_seconds=timeout_seconds,
-        # Every launch is a command of its own; the launcher makes sure that the operation runs once.
-        client_token=uuid4().hex,
-    )
+    """Send the launcher after its pieces, if it has any, and return its invocation id."""
+    *pieces, launcher = launch(operation, wait_seconds)
+    send = partial(ecs.run_command, instance_id, timeout_seconds=timeout_seconds)
+    for piece in pieces:
+        send(piece, name=f"{operation.name}-piece", client_token=uuid4().hex)
+    # Every launch is a command of its own; the launcher makes sure that the operation runs once.
+    return send(launcher, name=operation.name, client_token=uuid4().hex)
 
 
 def _check_deadline(operation: NodeOperation, instance_id: str, log: str) -> None:

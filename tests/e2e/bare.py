@@ -69,8 +69,8 @@ class BareMachine:
         return f"file:///var/tmp/{name}"
 
     def launch(self, operation: NodeOperation, wait_seconds: int = 300) -> "subprocess.CompletedProcess[str]":
-        """One RunCommand."""
-        return self.run("/bin/bash", "-c", launch(operation, wait_seconds))
+        """Run the commands of one launch, and return the launcher's result."""
+        return [self.run("/bin/bash", "-c", command) for command in launch(operation, wait_seconds)][-1]
 
     def succeed(self, operation: NodeOperation) -> str:
         """The output of an operation that must succeed."""

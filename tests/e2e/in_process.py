@@ -41,6 +41,7 @@ from tests.localcloud.ros.fabric import InMemoryFabric
 from tests.localcloud.running import STRANGER, RunningCloud, running_cloud, wait_until
 from tests.starters.conftest import Backend
 from tests.worker_versions import until_started
+from tests.world.commands import Pieces
 from tests.world.examples import example_yaml
 from tests.world.stocked import PACKAGE
 from wdrip import names
@@ -82,6 +83,8 @@ class ScriptedRuntime(InMemoryRuntime):
 
 
 def _operation(command: Command) -> str:
+    if b"\nWDRIP_PIECE=" in command.content:
+        return "piece"
     found = re.search(rb"^WDRIP_NAME='?([a-z0-9-]+)", command.content, re.MULTILINE)
     assert found, command.content[:200]
     return found[1].decode()
@@ -201,13 +204,14 @@ class InProcessStack:
         """Ids of all machines that were ever booted for the cluster."""
         return [item.id for item in self.runtime.booted if item.hostname.startswith(cluster)]
 
-    def commands(self, cluster: str, operation: str) -> list[bytes]:
+    def commands(self, cluster: str, operation: str) -> list[str]:
         """The content of each command with which the operation came to a machine of the cluster."""
         ids = tuple(machine[-6:] for machine in self.machines(cluster))
-        found = dict(self.runtime.commands)
-        return [
-            each.content for key, each in found.items() if key.endswith(ids) and _operation(each) == operation
-        ]
+        found, pieces = dict(self.runtime.commands), Pieces()
+        texts = (
+            (each, pieces.receive(each.content.decode())) for key, each in found.items() if key.endswith(ids)
+        )
+        return [text for each, text in texts if text and _operation(each) == operation]
 
     def await_wait(self, cluster: str, what: str) -> None:
         """Wait until the cluster's workflow says that it waits for `what`."""

@@ -224,7 +224,7 @@ class LiveCluster:
 
     def members(self) -> tuple[EtcdMember, ...]:
         """Return etcd's members, as a master lists them."""
-        told = self.on(self.masters()[0].instance_id, launch(list_etcd_members(), 20))
+        told = self.on(self.masters()[0].instance_id, "".join(launch(list_etcd_members(), 20)))
         found = read_report(told.output)
         assert found is not None, told.output
         return found

@@ -23,7 +23,6 @@ from wdrip.clients.account import AccountClient
 from wdrip.clients.credentials.policy import least_policy
 from wdrip.clients.credentials.session import session
 from wdrip.clients.errors import CredentialsError
-from wdrip.nodes.launcher import MAX_TOKEN_CHARACTERS
 from wdrip.planning.create.images import RECOMMENDED
 
 pytestmark = [pytest.mark.machines, pytest.mark.long, pytest.mark.timeout(1500)]
@@ -65,7 +64,7 @@ def vpc(stack: Stack, server: CredentialServer) -> Iterator[ExistingVpc]:
     configure(administrator)
     found = ExistingVpc.create(stack.provider)
 
-    admin.set_account(token_characters=MAX_TOKEN_CHARACTERS)
+    admin.set_account(token_characters=4000)
     arn = admin.add_role("wdrip", least_policy([BUCKET], creates_vpc=False), token_seconds=TOKEN_SECONDS)
     credentials = {"uri": server.uri, "assumeRole": {"roleArn": arn}}
     configure({**common, "bucketName": BUCKET, "credentials": credentials, "requireSignedPackages": True})

@@ -125,7 +125,7 @@ def test_full_disk_is_reported_and_the_master_recovers_with_free_space(shared: L
         filled = shared.on(master, _FILL_DISK)
         assert filled.exit_code == 0, filled.output
         fault.await_out_of_service(180)
-        restarted = shared.on(master, launch(restart_services(), 30))
+        restarted = shared.on(master, "".join(launch(restart_services(), 30)))
         assert restarted.exit_code == ExitCode.NO_SPACE
         assert "No space left" in restarted.output
         freed = shared.on(master, _FREE_DISK)

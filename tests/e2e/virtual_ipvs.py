@@ -55,7 +55,7 @@ while True:
 def leave_ipvs(node: VirtualNode, file: Path) -> None:
     """Take the Node to ipvs by hand, and back to nftables with `wdrip apply` of the cluster's file."""
     cluster = node.cluster
-    probed = cluster.succeed(node.instance_id, launch(probe_proxy_mode("ipvs"), 50))
+    probed = cluster.succeed(node.instance_id, "".join(launch(probe_proxy_mode("ipvs"), 50)))
     assert parse_proxy_probe(probed) == "", probed
 
     node.run(_ADD_FOREIGN_SERVER)

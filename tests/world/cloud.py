@@ -1,8 +1,6 @@
 """A cloud below the activities: in-memory stand-ins for the typed clients, as strict as the real ones."""
 
 import hashlib
-import re
-import zlib
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass, field, replace
@@ -18,6 +16,7 @@ from pydantic import SecretStr
 from activities.support.clients import Clients
 from tests.world.addons import addon_item, addon_pod_item
 from tests.world.atomic import atomic_methods
+from tests.world.commands import Pieces
 from tests.world.plenty import Plenty
 from wdrip.clients.ecs import EcsClient, Image, Instance, InstanceType, MachineDisk, Zone
 from wdrip.clients.ecs_assistant import CommandResult
@@ -40,6 +39,7 @@ from wdrip.security.encryption import generate_key_file
 REGION = "cn-hangzhou"
 ZONE = "cn-hangzhou-k"
 
+_PIECES = Pieces()
 _COMMANDS_LOCK = Lock()
 """An activity may send commands from several threads, and each must get its own invocation id."""
 
@@ -312,7 +312,9 @@ class MemoryMachines:
         self, instance_id: str, content: str, *, name: str, timeout_seconds: int, client_token: str
     ) -> str:
         with _COMMANDS_LOCK:
-            self.commands.append((instance_id, name, _unpacked(content)))
+            if (text := _PIECES.receive(content)) is None:
+                return "t-piece"
+            self.commands.append((instance_id, name, text))
             return f"t-{len(self.commands)}"
 
     def command_result(self, invocation_id: str, instance_id: str) -> CommandResult | None:
@@ -320,17 +322,6 @@ class MemoryMachines:
             return self.answers.pop(0)
         _, name, _ = self.commands[int(invocation_id.removeprefix("t-")) - 1]
         return answer(0, self.certificate if "identity" in name else "done")
-
-
-def _unpacked(command: str) -> str:
-    """The command as plain text, also if it was compressed, so that tests can read its parameters."""
-    packed = re.search(r"(?m)^octal=\$\(printf %s '([^']+)'", command)
-    if packed is None:
-        return command
-    content = bytearray()
-    for a, b, c, d, e in zip(*[iter(code - 40 for code in packed[1].encode())] * 5, strict=True):
-        content += ((((a * 85 + b) * 85 + c) * 85 + d) * 85 + e).to_bytes(4)
-    return command[: packed.start()] + zlib.decompressobj(wbits=31).decompress(content).decode()
 
 
 def answer(exit_code: int | None, output: str = "", error_code: str = "", status: str = "") -> CommandResult:

@@ -27,10 +27,10 @@ PART_BYTES = 512 * 1024 * 1024
 one command. OSS allows 10,000 parts of 100 KB to 5 GB; the last may be smaller."""
 
 PARTS_PER_COMMAND = 4
-"""How many part URLs go into one command, whose size is limited."""
+"""How many parts one operation uploads. The next operation gets fresh URLs."""
 
 PARTS_AHEAD = 3
-"""How many part URLs go into a command that takes or copies a snapshot, whose script is longer."""
+"""How many parts the operation that takes or copies a snapshot uploads itself."""
 
 REVISION_BUMP = 1_000_000_000
 """How far a restore raises the revision: years of changes, as etcd's documentation recommends."""

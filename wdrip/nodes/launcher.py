@@ -1,57 +1,42 @@
-"""Renders an operation on a machine as a command for Cloud Assistant's RunCommand.
+"""Renders an operation on a machine as commands for Cloud Assistant's RunCommand.
 
 A `NodeOperation` is a bash script with its parameters. `launch` wraps it in a launcher, which starts the
 script as the systemd unit `wdrip-<name>` or attaches to its current run, waits a while and reports. So after
 a lost reply, a restart or an interrupted command it is safe to send the same command again.
+
+A launcher of any length can be sent: what does not fit into one command is compressed, and cut into pieces.
 """
 
 import base64
+import gzip
 import hashlib
 import re
 import shlex
-import zlib
-from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import IntEnum, unique
 from functools import cache
 from importlib import resources
 from types import MappingProxyType
+from uuid import uuid4
 
 from wdrip.nodes.synced_paths import SYNCED_PATHS
 
-MAX_COMMAND_BYTES = 24 * 1024
-"""Limit of a RunCommand's content after base64 (Cloud Assistant's RunCommand reference)."""
+MAX_COMMAND_BYTES = 18 * 1024
+"""Limit of a RunCommand's content, which is 24 KB after base64 (Cloud Assistant's RunCommand reference)."""
 
-MAX_TOKEN_CHARACTERS = 4000
-"""Every command has room for pre-signed URLs with a security token of this length. STS states no limit."""
-
-_END_OF_SCRIPT = "END_OF_WDRIP_SCRIPT"
+_PIECE_BYTES = MAX_COMMAND_BYTES - 2048
+"""The rest of a command is for the script that keeps or joins the pieces."""
 
 _OPERATIONS = "/var/lib/wdrip/operations"
 """The launcher keeps each operation's script, log and result in a directory below this one."""
-
-_BASE85_DIGITS = bytes.maketrans(
-    bytes(base64.b85encode(digit.to_bytes(4))[-1] for digit in range(85)), bytes(range(40, 125))
-)
-"""Replaces Python's digits with the 85 characters after the single quote."""
-
-_BASE85_TO_OCTAL = (
-    'BEGIN{for(i=0;i<85;i++)d[sprintf("%c",i+40)]=i}'
-    "{for(i=1;i<=length($0);i++){n=n*85+d[substr($0,i,1)];"
-    r'if(i%5==0){for(j=3;j>=0;j--)printf "\\%o",int(n/256^j)%256;n=0}}}'
-)
-"""An awk program that decodes those digits to escapes for printf, because some awks cannot print a zero."""
-
-_FUNCTION = re.compile(r"(?m)^(?P<name>\w+)\(\) \{\n(?:(?: .*)?\n)*?\}\n+")
-"""A shell function whose body is indented. One with a here-document does not match, and is never removed."""
 
 
 @unique
 class ExitCode(IntEnum):
     """Why a script failed. Numbers are from sysexits.h where one fits; any other is an unexpected failure.
 
-    A script uses the name as a variable, e.g. `fail "$NOT_IN_TIME" "…"`; `render_exit_codes` defines it.
+    A script uses the name as a variable, e.g. `fail "$NOT_IN_TIME" "…"`; `EXIT_CODES` defines it.
     """
 
     PACKAGE_CORRUPTED = 65
@@ -64,6 +49,8 @@ class ExitCode(IntEnum):
     """The member has run before, but its data is not on this machine; remove it and add it again."""
     DOWNLOAD_FAILED = 69
     """EX_UNAVAILABLE: a pre-signed URL could not be read; retry with a new URL."""
+    SCRIPT_DAMAGED = 70
+    """EX_SOFTWARE: a piece of the launcher is missing or damaged, so nothing ran; launch it again."""
     INTERRUPTED = 71
     """EX_OSERR: the script was killed from outside (power, out of memory); launch it again."""
     SNAPSHOT_CORRUPTED = 72
@@ -82,6 +69,10 @@ class ExitCode(IntEnum):
     """EX_CONFIG: the machine lacks the key that encrypted the backup. The backup may still be good."""
     MACHINE_FAILED = 79
     """A process checking a backup was killed, or ran out of memory or disk. The backup may still be good."""
+
+
+EXIT_CODES = "".join(f"{code.name}={code.value}\n" for code in ExitCode)
+"""The exit codes as shell assignments."""
 
 
 @dataclass(frozen=True)
@@ -112,15 +103,18 @@ class NodeOperation:
         return hashlib.sha256(self.script.encode()).hexdigest()
 
 
-def launch(operation: NodeOperation, wait_seconds: int) -> str:
-    """Render the command that starts `operation`, or attaches to its run, and waits up to `wait_seconds`.
+def launch(operation: NodeOperation, wait_seconds: int) -> list[str]:
+    """Render the commands that start `operation`, or attach to its run, and wait up to `wait_seconds`.
 
-    It exits with the script's own code, STILL_RUNNING or INTERRUPTED, and prints the last 16 KB of the log. A
-    success is cached for later launches with the same digest. A failure is reported once, and the next launch
-    runs the script again. A running operation with the same name but another digest is awaited first. A
-    result from before a reboot counts only if it was synced.
+    The last command is the launcher. Any others carry pieces of it, and need not be awaited: the launcher
+    waits for them, and exits with SCRIPT_DAMAGED if one is missing or damaged.
 
-    Raises ValueError if the command exceeds MAX_COMMAND_BYTES or `wait_seconds` is not positive.
+    Otherwise it exits with the script's own code, STILL_RUNNING or INTERRUPTED, and prints the last 16 KB of
+    the log. A success is cached for later launches with the same digest. A failure is reported once, and the
+    next launch runs the script again. A running operation with the same name but another digest is awaited
+    first. A result from before a reboot counts only if it was synced.
+
+    Raises ValueError if `wait_seconds` is not positive.
     """
     if wait_seconds <= 0:
         raise ValueError(f"wait_seconds must be positive, not {wait_seconds}")
@@ -137,50 +131,37 @@ def launch(operation: NodeOperation, wait_seconds: int) -> str:
         f"    printf '%s\\n' {shlex.quote(content)} >\"$private/{name}\"\n"
         for name, content in operation.private.items()
     )
-    # Remove the launcher's indentation to save space. Unlike the operations, it does not depend on it.
-    launcher = re.sub(r"(?m)^ +", "", _assemble(("sync",), "launcher"))
     paths = operation.synced_paths
     synced = "" if paths is None else " ".join((*paths, f"{_OPERATIONS}/{operation.name}"))
+    end = f"END_OF_{operation.digest}"
     body = (
-        f"{_render_parameters({'SYNC': synced})}{render_exit_codes(launcher)}{launcher}\n"
+        f"{_render_parameters({'SYNC': synced})}{EXIT_CODES}{_assemble('sync', 'launcher')}\n"
+        f"write_script() {{\n    cat <<'{end}'\n{operation.script}{end}\n}}\n\n"
         # `:` keeps the function valid if there are no private files.
         f"write_private() {{\n    :\n{private}}}\n\n"
-        f"write_script() {{\n    cat <<'{_END_OF_SCRIPT}'\n{operation.script}{_END_OF_SCRIPT}\n}}\n\n"
         "main\n"
     )
     # Compress only if necessary, so that the script is readable in Cloud Assistant's console.
-    content = f"#!/bin/bash\n{settings}{body}"
-    if _command_bytes(content) > MAX_COMMAND_BYTES:
-        content = f"#!/bin/bash\n{settings}{_self_extracting(body)}"
-    if (size := _command_bytes(content)) > MAX_COMMAND_BYTES:
-        raise ValueError(
-            f"{operation.name}: {size} bytes are more than RunCommand takes ({MAX_COMMAND_BYTES})"
-        )
-    return content
+    plain = f"#!/bin/bash\n{settings}{body}"
+    return [plain] if len(plain.encode()) <= MAX_COMMAND_BYTES else _render_pieces(settings, body)
 
 
-def _self_extracting(script: str) -> str:
-    """Wrap a script in a self-extracting gzip, which also shrinks a token that several URLs repeat."""
-    # A lower memory level makes smaller blocks, which keep the user's configuration apart from the code.
-    compressed = min((_gzip(script.encode(), memory_level) for memory_level in range(5, 10)), key=len)
-    # Base 85 leaves a kilobyte more room than base64. gzip ignores the zeros that fill the last group.
-    text = base64.b85encode(compressed, pad=True).translate(_BASE85_DIGITS).decode()
-    # printf is a builtin: the URLs appear in no process's arguments.
-    return (
-        "set -euo pipefail\n"
-        f"octal=$(printf %s '{text}' | awk '{_BASE85_TO_OCTAL}')\n"
-        'unpacked=$(printf "$octal" | gzip --decompress)\n'
-        'eval "$unpacked"\n'
+def _render_pieces(settings: str, body: str) -> list[str]:
+    """Compress a launcher's body, and render a command for each piece. The last one joins and runs them."""
+    text = base64.b64encode(gzip.compress(body.encode())).decode()
+    # Cut from the end, where the private files are, so that they rarely have to wait on the machine.
+    *pieces, last = (
+        text[max(end - _PIECE_BYTES, 0) : end] for end in range(len(text), 0, -_PIECE_BYTES)[::-1]
     )
-
-
-def _gzip(content: bytes, memory_level: int) -> bytes:
-    compressor = zlib.compressobj(level=9, wbits=zlib.MAX_WBITS + 16, memLevel=memory_level)
-    return compressor.compress(content) + compressor.flush()
-
-
-def _command_bytes(content: str) -> int:
-    return len(base64.b64encode(content.encode()))
+    # Each launch has pieces of its own, so it can delete them while another launch is on its way.
+    launch_id = uuid4().hex
+    commands = [
+        _render_parameters({"PIECE": f"{launch_id}.{number}", "TEXT": piece}) + _assemble("keep-piece")
+        for number, piece in enumerate(pieces)
+    ]
+    parameters = _render_parameters({"LAUNCH": launch_id, "PIECES": str(len(pieces)), "TEXT": last})
+    commands.append(settings + parameters + EXIT_CODES + _assemble("join-pieces"))
+    return [f"#!/bin/bash\n{command}" for command in commands]
 
 
 def render(
@@ -197,10 +178,10 @@ def render(
 
     url: is added to `private` as the curl configuration file `url`.
     """
-    bodies = _assemble(("common", "sync", *parts), script or name)
+    bodies = _assemble("common", "sync", *parts, script or name)
     return NodeOperation(
         name=name,
-        script=f"#!/bin/bash\n{_render_parameters(parameters)}{render_exit_codes(bodies)}{bodies}",
+        script=f"#!/bin/bash\n{_render_parameters(parameters)}{EXIT_CODES}{bodies}",
         private=MappingProxyType({**private, **({} if url is None else {"url": curl_config(url)})}),
         caches_success=caches_success,
         synced_paths=SYNCED_PATHS.get(script or name),
@@ -208,20 +189,10 @@ def render(
 
 
 @cache
-def _assemble(libraries: tuple[str, ...], script: str) -> str:
-    """Join the libraries and the script, without the library functions that nothing mentions.
-
-    A command's size is limited, and every unused function would take room from the user's configuration.
-    """
-    library = "".join(_without_comments(_read_script(name)) for name in libraries)
-    main = _without_comments(_read_script(script))
-    while True:
-        mentions = Counter(re.findall(r"\w+", library + main))
-        unused = [found[0] for found in _FUNCTION.finditer(library) if mentions[found["name"]] == 1]
-        if not unused:
-            return library + main
-        for definition in unused:
-            library = library.replace(definition, "")
+def _assemble(*scripts: str) -> str:
+    """Join scripts, without their shebangs and whole-line comments."""
+    text = "".join(_read_resource(_script_folders()[name], f"{name}.sh") for name in scripts)
+    return re.sub(r"(?m)^\s*#.*\n", "", text)
 
 
 def _render_parameters(parameters: Mapping[str, str]) -> str:
@@ -233,11 +204,6 @@ def curl_config(url: str) -> str:
     if re.search(r"""[\s"\\]""", url):
         raise ValueError("a URL must not contain whitespace, quotes or backslashes")
     return f'url = "{url}"'
-
-
-def _read_script(script: str) -> str:
-    """Read a script without its shebang line."""
-    return _read_resource(_script_folders()[script], f"{script}.sh").split("\n", 1)[1]
 
 
 @cache
@@ -253,12 +219,7 @@ def _script_folders() -> Mapping[str, str]:
 
 def render_standalone(script: str) -> str:
     """Render a script that is installed on the machine as an executable."""
-    return "#!/bin/bash\n" + _without_comments(_read_script(script))
-
-
-def _without_comments(script: str) -> str:
-    """Remove whole-line comments, because a command's size is limited."""
-    return re.sub(r"(?m)^\s*#.*\n", "", script)
+    return "#!/bin/bash\n" + _assemble(script)
 
 
 def read_unit(name: str) -> str:
@@ -267,9 +228,3 @@ def read_unit(name: str) -> str:
 
 def _read_resource(folder: str, name: str) -> str:
     return resources.files("wdrip.nodes").joinpath(folder, name).read_text(encoding="utf-8")
-
-
-def render_exit_codes(script: str) -> str:
-    """Render shell assignments for only those exit codes that `script` uses: a command's size is limited."""
-    used = set(re.findall(r"\$\{?(\w+)", script))
-    return "".join(f"{code.name}={code.value}\n" for code in ExitCode if code.name in used)

@@ -10,7 +10,7 @@ from functools import cache
 
 from wdrip.models.backup.deltas import HEARTBEAT_SECONDS, RECORDER_PREFIX, UNRECORDED_PREFIXES, UPLOAD_SECONDS
 from wdrip.nodes.backup_operations import MARKER_KEY
-from wdrip.nodes.launcher import NodeOperation, curl_config, launch, read_unit, render
+from wdrip.nodes.launcher import NodeOperation, curl_config, read_unit, render
 
 MAX_SPOOL_BYTES = 512 * 1024 * 1024
 """How much of a master's disk the deltas may take while the bucket is unreachable."""
@@ -63,13 +63,8 @@ def begin_history(history: str) -> NodeOperation:
 
 
 def with_credential(snapshot: NodeOperation, credential: str) -> NodeOperation:
-    """Return a `take_snapshot` that also delivers the credential, if one command has room for both."""
-    both = replace(snapshot, private={**snapshot.private, "credential": credential})
-    try:
-        launch(both, 3600)  # Only renders the command, and raises ValueError if it is too large.
-    except ValueError:
-        return snapshot
-    return both
+    """Return a `take_snapshot` that also delivers the credential."""
+    return replace(snapshot, private={**snapshot.private, "credential": credential})
 
 
 def is_delivered(credential: str, output: str) -> bool:

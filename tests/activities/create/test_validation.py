@@ -70,16 +70,10 @@ def test_a_configuration_that_would_not_fit_into_the_workflows_state_is_refused(
     assert "kubernetes.oidc.ca" in refused.value.remedy
 
 
-def test_configuration_too_long_for_a_command_is_rejected(cloud: MemoryCloud, run: Run) -> None:
-    def validated(count: int) -> None:
-        sans = [f"{secrets.token_hex(30)}.example" for _ in range(count)]
-        config = REQUEST.config.model_copy(update={"sans": sans})
-        run(Validation(cloud.clients()).validate_cluster, REQUEST.model_copy(update={"config": config}))
-
-    validated(50)
-    with pytest.raises(InvalidInput, match="sans") as refused:
-        validated(300)
-    assert refused.value.field == "config"
+def test_configuration_longer_than_a_command_is_accepted(cloud: MemoryCloud, run: Run) -> None:
+    sans = [f"{secrets.token_hex(30)}.example" for _ in range(300)]
+    config = REQUEST.config.model_copy(update={"sans": sans})
+    assert run(Validation(cloud.clients()).validate_cluster, REQUEST.model_copy(update={"config": config}))
 
 
 @pytest.mark.parametrize(("field", "named"), [("region", "region"), ("bucket", "bucketName")])

@@ -1,11 +1,12 @@
 """Running a node operation through Cloud Assistant."""
 
+import random
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
 
-from activities.machine.run_command import run_operation, with_package_remedy
+from activities.machine.run_command import query_machine, run_operation, with_package_remedy
 from tests.activities.conftest import Run
 from tests.world.cloud import MemoryCloud, answer
 from tests.world.stocked import PACKAGE
@@ -27,13 +28,21 @@ def test_success_returns_output(cloud: MemoryCloud, run: Run) -> None:
     assert [name for _, name, _ in cloud.machines.commands] == ["etcd"]
 
 
-@pytest.mark.parametrize("code", [ExitCode.STILL_RUNNING, ExitCode.INTERRUPTED])
+@pytest.mark.parametrize("code", [ExitCode.STILL_RUNNING, ExitCode.INTERRUPTED, ExitCode.SCRIPT_DAMAGED])
 def test_unfinished_operation_is_attached_to_again(cloud: MemoryCloud, run: Run, code: int) -> None:
     cloud.machines.answers = [answer(code, "half way"), answer(0, "healthy")]
 
     assert run(run_to_end, cloud) == "healthy"
     first, second = (content for _, _, content in cloud.machines.commands)
     assert first == second
+
+
+def test_query_sends_all_pieces_again_if_one_was_damaged(cloud: MemoryCloud, run: Run) -> None:
+    long = NodeOperation("etcd", f"echo {random.Random(1).randbytes(40_000).hex()}\n")
+    cloud.machines.answers = [answer(ExitCode.SCRIPT_DAMAGED), answer(0, "healthy")]
+
+    assert run(query_machine, cloud.machines, "i-1", long, 10).output == "healthy"
+    assert [long.script in content for _, _, content in cloud.machines.commands] == [True, True]
 
 
 def test_failure_is_permanent_and_quotes_the_log(cloud: MemoryCloud, run: Run) -> None:

@@ -31,7 +31,7 @@ def test_a_new_system_disk_resets_the_state_and_never_formats_users_data(tmp_pat
 
         def prepare(exit_code=0, encrypted=False):
             operation = prepare_disks((ids[use], use, encrypted) for use in USES)
-            result = place.end(place.begin(machine, launch(operation, 50)))
+            result = place.end(place.begin(machine, "".join(launch(operation, 50))))
             assert result.exit_code == exit_code, result.output
 
         def restart(new_system_disk):

@@ -53,7 +53,7 @@ class Server:
     def prepare_disks(self, image: str) -> None:
         """Let wdrip's script find and mount the disks."""
         operation = prepare_disks([(self.disks[1], "/mnt/data", False), (self.disks[2], "containers", False)])
-        result = self.place.end(self.place.begin(self.id, launch(operation, 170), 180), 190)
+        result = self.place.end(self.place.begin(self.id, "".join(launch(operation, 170)), 180), 190)
         assert result.exit_code == 0, result.output
         devices = self.run(f"stat -L -c %r {self.device(image, 1)} {self.device(image, 2)}")
         assert self.run("stat -c %d /mnt/data /var/lib/containerd") == devices

@@ -105,7 +105,7 @@ class Sandbox:
     def launch(self, operation: NodeOperation, wait_seconds: int = 30) -> Result:
         """Runs the RunCommand content for `operation`, as Cloud Assistant would."""
         before = self.written()
-        result = self.run(launch(operation, wait_seconds))
+        *_, result = map(self.run, launch(operation, wait_seconds))
         # A rehearsal's machine does not survive a reboot, and a user's set-up syncs the whole disk.
         if result.code == 0 and not re.match("rehearse-|(pre|post)-kubeadm-commands", operation.name):
             changed = {path for path, _ in before.items() ^ self.written().items()}

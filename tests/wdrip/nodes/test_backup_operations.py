@@ -1,6 +1,5 @@
 """The backup operations as rendered commands, and uploads to a healthy or failing server."""
 
-import base64
 import hashlib
 import subprocess
 from collections.abc import Iterator
@@ -12,9 +11,10 @@ from hypothesis import strategies as st
 from tests.wdrip.backup_entries import entry, moment
 from tests.wdrip.nodes.put_server import PutServer, put_server
 from tests.wdrip.nodes.sandbox import Result, Sandbox
+from tests.world.commands import read_launcher
 from wdrip.nodes import backup_operations as backups
 from wdrip.nodes.backup_operations import PARTS_AHEAD, PARTS_PER_COMMAND
-from wdrip.nodes.launcher import MAX_COMMAND_BYTES, ExitCode, NodeOperation, curl_config, launch
+from wdrip.nodes.launcher import ExitCode, NodeOperation, curl_config, launch
 
 DATE = "20211002-1024"
 NODE = "192.168.0.77.i-bp12a2wcmbrd4383cai3"
@@ -45,13 +45,8 @@ EVERY_OPERATION = pytest.mark.parametrize(
 
 
 @EVERY_OPERATION
-def test_the_command_fits_into_run_command(operation: NodeOperation) -> None:
-    assert len(base64.b64encode(launch(operation, 3600).encode())) <= MAX_COMMAND_BYTES
-
-
-@EVERY_OPERATION
 def test_the_whole_command_is_valid_bash(operation: NodeOperation) -> None:
-    for text in (operation.script, launch(operation, 30)):
+    for text in (operation.script, read_launcher(launch(operation, 30))):
         done = subprocess.run(["/bin/bash", "-n"], input=text, capture_output=True, text=True, check=False)
         assert (done.returncode, done.stderr) == (0, "")
 

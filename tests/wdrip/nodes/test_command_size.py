@@ -1,129 +1,110 @@
-"""Every command has room for a long security token, and for the configurations that releases accepted."""
+"""A launcher of any length reaches the machine, in commands that Cloud Assistant accepts."""
 
 import base64
-import importlib
-import inspect
-import pkgutil
+import os
 import random
-import re
-from collections.abc import Mapping
-from urllib.parse import quote
+import time
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 
 import pytest
 
-import wdrip.nodes
 from tests.wdrip.nodes.sandbox import Sandbox
-from tests.wdrip.nodes.snapshot_claims import entry
-from tests.world.stocked import PACKAGE
-from wdrip.models.backup.index import BackupEntry, SnapshotFacts
-from wdrip.models.config.registries import Registry
-from wdrip.models.package import PackageEntry
-from wdrip.nodes.backup_operations import PARTS_PER_COMMAND
-from wdrip.nodes.launcher import MAX_COMMAND_BYTES, MAX_TOKEN_CHARACTERS, NodeOperation, launch, render
-from wdrip.nodes.operations import init_control_plane, join_worker
-from wdrip.nodes.recovery_operations import prepare_restored
-from wdrip.nodes.registries import configure_registries
-from wdrip.nodes.repair_operations import repair_joins
-from wdrip.nodes.replay import ReplayFile
-from wdrip.planning.pools.spec import MAX_BYTES as MAX_POOL_BYTES
+from tests.world.commands import read_launcher
+from wdrip import names
+from wdrip.nodes.launcher import MAX_COMMAND_BYTES, ExitCode, NodeOperation, launch
+from wdrip.nodes.machine_logs import log_scripts
+from wdrip.nodes.operations import init_control_plane
 
-# Random, as a real token is: compression must not be able to shrink it.
-_random = random.Random(1)
-TOKEN = quote(base64.b64encode(_random.randbytes(MAX_TOKEN_CHARACTERS * 3 // 4)), safe="")
+TEXT = base64.b64encode(random.Random(1).randbytes(45_000)).decode()
+"""Random, so that compression cannot shrink it."""
+LONG = NodeOperation("test", f"#!/bin/bash\ntext={TEXT}\necho length ${{#text}}\n", caches_success=False)
+PIECES = "/run/wdrip-pieces"
 
 
-def signed_url() -> str:
-    return (
-        f"https://{'b' * 63}.oss-ap-southeast-1-internal.aliyuncs.com/wdrip/{_random.randbytes(50).hex()}"
-        f"?partNumber=1&uploadId={_random.randbytes(16).hex()}&x-oss-date=20260101T000000Z&x-oss-expires=3600"
-        f"&x-oss-signature-version=OSS4-HMAC-SHA256&x-oss-security-token={TOKEN}"
-        f"&x-oss-credential=STS.{_random.randbytes(14).hex()}%2F20260101%2Fap-southeast-1%2Foss%2Faliyun_v4_request"
-        f"&x-oss-signature={_random.randbytes(32).hex()}"
+def send_pieces(sandbox: Sandbox, operation: NodeOperation, wait_seconds: int = 30) -> str:
+    """Run the commands that carry pieces, and return the launcher."""
+    *pieces, launcher = launch(operation, wait_seconds)
+    assert {sandbox.run(piece).code for piece in pieces} == {0}
+    return launcher
+
+
+@pytest.mark.parametrize("characters", [0, 5_000, 10_000, 20_000, 50_000, 1_000_000])
+def test_no_command_exceeds_the_limit_whatever_the_configuration(characters):
+    text = random.Random(1).randbytes(characters // 2).hex()
+    operation = replace(init_control_plane(text, "node"), name="n" * 128, milestone="m" * 128)
+    commands = launch(operation, 3600)
+    assert max(len(base64.b64encode(command.encode())) for command in commands) <= 24 * 1024
+    assert operation.script in read_launcher(commands)
+
+
+def test_a_short_launcher_is_one_readable_command():
+    (command,) = launch(NodeOperation("test", "#!/bin/bash\necho hello\n"), 10)
+    assert "\necho hello\n" in command
+
+
+def test_the_scripts_that_read_logs_need_no_pieces():
+    """They run without a launcher, so that they work on a machine that takes no files."""
+    assert (
+        max(len(script.encode()) for script in log_scripts(names.ROLE_MASTER).values()) <= MAX_COMMAND_BYTES
     )
 
 
-def argument(parameter: inspect.Parameter) -> object:
-    """A long value for a parameter of an operation. Add the type of a new parameter here."""
-    if "url" in parameter.name:
-        urls = {number: signed_url() for number in range(1, PARTS_PER_COMMAND + 1)}
-        return {str: signed_url(), Mapping[int, str]: urls}[parameter.annotation]
-    if parameter.annotation is ReplayFile:
-        return ReplayFile(10**5, 2**33, _random.randbytes(32).hex(), signed_url())
-    if parameter.name == "reserve_resources":
-        return True
-    if parameter.default is not parameter.empty:
-        return parameter.default
-    facts = SnapshotFacts(
-        sha256=_random.randbytes(32).hex(), size=2**33, revision=10**9, total_keys=10**6, etcd_version="3.6.5"
-    )
-    values = {str: _random.randbytes(32).hex(), int: 2**33, bool: True, BackupEntry: entry(facts)}
-    return {**values, PackageEntry: PACKAGE}[parameter.annotation]
+def test_long_private_files_arrive_and_do_not_stay(sandbox: Sandbox):
+    operation = NodeOperation("test", '#!/bin/bash\nwc -c <"$PRIVATE/url"\nexit 3\n', {"url": TEXT})
+    launcher = send_pieces(sandbox, operation)
+    assert {path.stat().st_mode & 0o777 for path in sandbox.path(PIECES).iterdir()} == {0o600}
+    assert not sandbox.written().keys() - {"/usr/local/sbin/systemd-run", "/usr/local/sbin/systemctl"}
+    result = sandbox.run(launcher)
+    assert (result.code, result.output.split()[-1]) == (3, str(len(TEXT) + 1))
+    assert not list(sandbox.path(PIECES).iterdir())
 
 
-def operations_with_urls():
-    for found in pkgutil.walk_packages(wdrip.nodes.__path__, "wdrip.nodes."):
-        module = importlib.import_module(found.name)
-        for name, function in inspect.getmembers(module, inspect.isfunction):
-            signature = inspect.signature(function)
-            if (
-                function.__module__ == module.__name__ != "wdrip.nodes.launcher"
-                and not name.startswith("_")
-                and signature.return_annotation is NodeOperation
-                and any("url" in parameter or parameter == "changes" for parameter in signature.parameters)
-            ):
-                yield function
+def test_the_launcher_waits_for_pieces_that_arrive_late_and_in_any_order(sandbox: Sandbox):
+    *pieces, launcher = launch(LONG, 30)
+    with ThreadPoolExecutor() as pool:
+        launched = pool.submit(sandbox.run, launcher)
+        time.sleep(0.5)
+        for piece in reversed(pieces):
+            sandbox.run(piece)
+    assert f"length {len(TEXT)}" in launched.result().output
 
 
-def test_the_search_finds_the_longest_commands():
-    assert {"install_package", "take_snapshot"} <= {found.__name__ for found in operations_with_urls()}
+def test_two_launches_do_not_take_each_others_pieces(sandbox: Sandbox):
+    cached = replace(LONG, caches_success=True)
+    launchers = [send_pieces(sandbox, cached) for _ in range(2)]
+    assert [sandbox.run(launcher).code for launcher in launchers] == [0, 0]
+    assert sandbox.starts(cached) == 1
 
 
-@pytest.mark.parametrize("function", list(operations_with_urls()), ids=lambda function: function.__name__)
-def test_a_command_has_room_for_a_long_token(function):
-    parameters = inspect.signature(function).parameters
-    command = launch(function(**{name: argument(value) for name, value in parameters.items()}), 3600)
-    assert len(base64.b64encode(command.encode())) <= MAX_COMMAND_BYTES
+@pytest.mark.parametrize("harm", ["rm", "truncate -s 100", "truncate -s 0", "sed -i y/ab/ba/"])
+@pytest.mark.parametrize("number", [0, 1])
+def test_nothing_runs_with_a_missing_or_damaged_piece_until_it_is_sent_again(sandbox: Sandbox, harm, number):
+    launcher = send_pieces(sandbox, LONG, wait_seconds=1)
+    assert sandbox.run(f"{harm} {PIECES}/*.{number}").code == 0
+    result = sandbox.run(launcher)
+    assert (result.code, sandbox.starts(LONG)) == (ExitCode.SCRIPT_DAMAGED, 0)
+    assert "arrived incomplete or damaged" in result.output
+    assert not list(sandbox.path(PIECES).iterdir())
+    assert f"length {len(TEXT)}" in sandbox.launch(LONG).output
 
 
-def with_mirror(path):
-    return configure_registries([Registry.model_construct(host="a.b", ca="", mirrors=(f"https://{path}",))])
+@pytest.mark.parametrize("harm", ["rm", "echo exit 1 >"])
+def test_a_script_that_was_removed_or_damaged_on_the_machine_is_written_again(sandbox: Sandbox, harm):
+    assert sandbox.launch(LONG).code == 0
+    assert sandbox.run(f"{harm} /var/lib/wdrip/operations/test/script").code == 0
+    assert f"length {len(TEXT)}" in sandbox.launch(LONG).output
+    assert sandbox.starts(LONG) == 2
 
 
-@pytest.mark.parametrize(
-    ("build", "characters"),
-    [
-        # The most that 0.4.0 could send, rounded up. A cluster with that much configuration may exist.
-        pytest.param(lambda text: prepare_restored(text, "node", "endpoint"), 12_450, id="recovery"),
-        pytest.param(lambda text: init_control_plane(text, "node"), 14_500, id="create"),
-        pytest.param(lambda text: repair_joins(text, "v1.37.3", "10.0.0.1", ()), 15_600, id="repair"),
-        pytest.param(with_mirror, 18_700, id="registries"),
-        # A pool's labels, taints and flags have a limit of their own; YAML adds to it.
-        pytest.param(
-            lambda text: join_worker(text, "node", "name", "10.0.0.1"), 2 * MAX_POOL_BYTES, id="join"
-        ),
-    ],
-)
-def test_a_command_has_room_for_every_configuration_that_was_accepted(build, characters):
-    incompressible = random.Random(1).randbytes(characters // 2).hex()
-    assert len(base64.b64encode(launch(build(incompressible), 50).encode())) <= MAX_COMMAND_BYTES
+def test_the_pieces_of_a_launch_that_never_arrived_are_deleted_later(sandbox: Sandbox):
+    send_pieces(sandbox, LONG)
+    for path in sandbox.path(PIECES).iterdir():
+        os.utime(path, (0, 0))
+    assert sandbox.launch(LONG).code == 0
+    assert not list(sandbox.path(PIECES).iterdir())
 
 
-def test_a_script_has_only_the_library_functions_that_it_needs():
-    script = render("receive-secrets", {}, parts=("fetch", "reasons")).script
-    defined = set(re.findall(r"(?m)^(\w+)\(\) \{$", script))
-    # `download` calls `say`. Only unused functions call `tail_unit`.
-    assert {"download", "say", "fail"} <= defined
-    assert defined.isdisjoint({"fetch_archive", "fail_with_reason", "tail_unit"})
-
-
-def test_a_script_keeps_its_own_functions_even_if_it_computes_their_names():
-    assert "\nread_pod() {\n" in render("read-log", {}).script
-
-
-def test_a_compressed_command_delivers_its_urls_and_exit_code(sandbox: Sandbox):
-    urls = {f"part-{number}": signed_url() for number in range(4)}
-    operation = NodeOperation("test", '#!/bin/bash\ncat "$PRIVATE/part-3"\nexit 3\n', urls)
-    assert TOKEN not in launch(operation, 10)
-    result = sandbox.launch(operation)
-    assert result.code == 3
-    assert urls["part-3"] in result.output
+def test_an_image_without_gzip_is_a_failure_that_is_not_sent_again(sandbox: Sandbox):
+    sandbox.program("gzip", "#!/bin/bash\nexit 127\n")
+    assert sandbox.launch(LONG).code == 127

@@ -3,7 +3,7 @@
 import re
 from pathlib import Path
 
-from wdrip.nodes.launcher import ExitCode, render_exit_codes
+from wdrip.nodes.launcher import ExitCode
 
 ROOT = Path(__file__).parents[3]
 SCRIPTS = sorted((ROOT / "wdrip/nodes/scripts").rglob("*.sh"))
@@ -23,13 +23,6 @@ def test_every_code_that_a_script_uses_is_defined() -> None:
         for name in re.findall(r'(?:\bfail|\bexit) "\$([A-Z_]+)"', script.read_text(encoding="utf-8"))
     }
     assert used == {code.name for code in ExitCode}
-
-
-def test_a_script_gets_the_codes_that_it_uses_and_no_others() -> None:
-    assert (
-        render_exit_codes('fail "$NO_SPACE" "full"; exit "${NOT_IN_TIME}"') == "NO_SPACE=73\nNOT_IN_TIME=76\n"
-    )
-    assert render_exit_codes("echo $NO_SPACE_LEFT") == ""
 
 
 def test_the_docs_list_every_code_once() -> None:

@@ -1,9 +1,7 @@
 """The operations as they are sent: size, secrecy, syntax; and the ones that a plain shell can run."""
 
-import base64
 import hashlib
 import io
-import secrets
 import subprocess
 import tarfile
 from collections.abc import Mapping
@@ -14,8 +12,9 @@ import pytest
 
 from tests.wdrip.nodes.node_ready import wait_node_ready
 from tests.wdrip.nodes.sandbox import Sandbox
+from tests.world.commands import read_launcher
 from wdrip.nodes import etcd_operations, operations, secret_files
-from wdrip.nodes.launcher import MAX_COMMAND_BYTES, ExitCode, NodeOperation, launch, render_standalone
+from wdrip.nodes.launcher import ExitCode, NodeOperation, launch, render_standalone
 from wdrip.nodes.rotation_operations import update_credentials
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.machine_files import encrypt_for_machine, master_archive, worker_archive
@@ -68,13 +67,8 @@ EVERY_OPERATION = pytest.mark.parametrize(
 
 
 @EVERY_OPERATION
-def test_the_command_fits_into_run_command(operation: NodeOperation) -> None:
-    assert len(base64.b64encode(launch(operation, 3600).encode())) <= MAX_COMMAND_BYTES
-
-
-@EVERY_OPERATION
 def test_the_whole_command_is_valid_bash(operation: NodeOperation) -> None:
-    for text in (operation.script, launch(operation, 30)):
+    for text in (operation.script, read_launcher(launch(operation, 30))):
         done = subprocess.run(["/bin/bash", "-n"], input=text, capture_output=True, text=True, check=False)
         assert (done.returncode, done.stderr) == (0, "")
 
@@ -97,11 +91,6 @@ def test_other_parameters_make_another_digest() -> None:
         operations.start_first_etcd("a", "192.168.0.77", "uid").digest
         != operations.start_first_etcd("a", "192.168.0.78", "uid").digest
     )
-
-
-def test_a_command_too_large_is_refused_before_it_is_sent() -> None:
-    with pytest.raises(ValueError, match=r"init-control-plane: \d+ bytes .* RunCommand"):
-        launch(operations.init_control_plane(secrets.token_hex(20_000), NODE), 30)
 
 
 @pytest.mark.parametrize("url", ['http://a/"b', "http://a/ b", "http://a/\nb", "http://a/\\b"])

@@ -391,7 +391,7 @@ def test_a_query_syncs_nothing(sandbox, query):
 def trace_syncs(sandbox, operation):
     """The system calls with which a launch syncs."""
     subprocess.run([Path(__file__).parents[3] / "hack/apt-install.sh", "strace"], check=True)
-    (sandbox.folder / "command").write_text(launch(operation, 50))
+    (sandbox.folder / "command").write_text("".join(launch(operation, 50)))
     calls = "sync,syncfs,fsync,fdatasync"
     result = sandbox.run(
         f"strace -f -qq -y -e {calls} -e signal=none -o /run/trace bash {sandbox.folder}/command"

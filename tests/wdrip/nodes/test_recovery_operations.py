@@ -2,7 +2,6 @@
 
 import itertools
 import json
-import secrets
 
 import pytest
 
@@ -10,7 +9,7 @@ from tests.wdrip.nodes.sandbox import Sandbox
 from tests.world.examples import example_config
 from wdrip import names as wdrip_names
 from wdrip.nodes import recovery_operations as recovery
-from wdrip.nodes.launcher import NodeOperation, launch
+from wdrip.nodes.launcher import NodeOperation
 
 NETWORK = example_config("c1").network
 ENDPOINT = "apiserver.new.wdrip"
@@ -233,13 +232,6 @@ def test_admission_is_never_turned_off_again_once_the_control_plane_runs(machine
     calls(machine, START)
     result = machine.launch(clean())
     assert (result.code, machine.path("/run/units/wdrip-private-api.starts").exists()) == (1, False)
-
-
-def test_the_longest_configuration_that_an_earlier_release_accepted_can_be_recovered():
-    """Its command had room for 8,900 characters."""
-    names = "".join(f"- {secrets.token_hex(20)}.example.com\n" for _ in range(162))
-    assert len(names) > 8900
-    launch(recovery.prepare_restored(names, "n" * 40, ENDPOINT), 20)
 
 
 def test_a_script_that_is_too_long_as_text_arrives_whole(sandbox):

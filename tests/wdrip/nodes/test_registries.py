@@ -1,7 +1,5 @@
 """containerd's files for mirrors and CAs, as the script writes them."""
 
-import base64
-import random
 import tomllib
 
 import pytest
@@ -66,11 +64,4 @@ def test_a_damaged_ca_is_refused_before_a_create(ca: str) -> None:
     lines = ca.splitlines(keepends=True)
     registries = [{"host": "a.test", "ca": ca}, {"host": "b.test", "ca": "".join(lines[:3] + lines[4:])}]
     with pytest.raises(InvalidInput, match=r"^runtime\.registries\[1\]\.ca: has a damaged certificate"):
-        require_registries(config_with(runtime={"registries": registries}))
-
-
-def test_registries_that_no_command_can_carry_are_refused_before_a_create() -> None:
-    noise = base64.b32encode(random.Random(0).randbytes(15_000)).decode()
-    registries = [{"host": "a.test", "mirrors": [f"https://b.test/{noise}"]}]
-    with pytest.raises(InvalidInput, match=r"^runtime\.registries: is too long"):
         require_registries(config_with(runtime={"registries": registries}))

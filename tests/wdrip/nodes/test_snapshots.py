@@ -12,6 +12,7 @@ from tests.wdrip.nodes.etcd_machine import LEADERS_LEASE, EtcdMachine
 from tests.wdrip.nodes.put_server import PutServer, put_server
 from tests.wdrip.nodes.sandbox import Result
 from tests.wdrip.nodes.snapshot_claims import DATE, NOW, entry, served, verify_on
+from tests.world.commands import read_launcher
 from wdrip.models.backup.index import BackupEntry, SnapshotFacts, Verification, VerificationKind
 from wdrip.nodes import backup_operations as backups
 from wdrip.nodes.launcher import ExitCode, launch
@@ -536,6 +537,8 @@ def test_a_disk_that_fills_up_during_decryption_is_not_taken_for_a_wrong_key(fre
 
 
 def test_the_key_is_in_no_script_log_or_argument(master: EtcdMachine, bundle: SecretsBundle) -> None:
-    assert bundle.backup_key not in launch(backups.take_snapshot(DATE, master.ip, "uid", encrypt=True), 30)
+    assert bundle.backup_key not in read_launcher(
+        launch(backups.take_snapshot(DATE, master.ip, "uid", encrypt=True), 30)
+    )
     logs = master.path("/var/lib/wdrip/operations").rglob("*")
     assert not [path for path in logs if path.is_file() and bundle.backup_key in path.read_text()]

@@ -15,10 +15,6 @@ from wdrip.models.config.tags import find_tag_problem
 from wdrip.models.observation.cluster import NodePoolState
 from wdrip.planning.pools.disks import find_disk_problems
 
-MAX_BYTES = 6000
-"""The size limit of all labels, taints and kubelet flags. They are sent to the machine in one command, which
-Cloud Assistant limits to 24 KB in base64, scripts included (RunCommand)."""
-
 _MAX_NAME_LENGTH = 63
 """A pool's name is the value of a Node label."""
 
@@ -59,7 +55,6 @@ def find_spec_problems(
         *_check_labels(spec),
         *_check_taints(spec),
         *_check_arguments(spec, kubernetes),
-        *_check_size(spec),
         *_check_bounds(spec),
         *_check_strategy(spec),
         *_check_price_limit(spec),
@@ -156,17 +151,6 @@ def _check_arguments(spec: NodePoolSpec, kubernetes: str) -> list[Finding]:
         if minor(kubernetes) < SINCE.get(name, (1, 0))
     ]
     return disallowed + unknown
-
-
-def _check_size(spec: NodePoolSpec) -> list[Finding]:
-    """Check that the labels, taints and kubelet flags together fit into one Cloud Assistant command."""
-    pairs = [*spec.labels.items(), *spec.kubelet_arguments.items()]
-    size = sum(len(key) + len(value) for key, value in pairs)
-    size += sum(len(taint.key) + len(taint.value) + len(taint.effect) for taint in spec.taints)
-    if size <= MAX_BYTES:
-        return []
-    problem = f"labels, taints and kubeletArguments have {size} characters together"
-    return [Finding(problem, f"shorten or remove some: the limit is {MAX_BYTES}", field="spec")]
 
 
 def _check_strategy(spec: NodePoolSpec) -> list[Finding]:

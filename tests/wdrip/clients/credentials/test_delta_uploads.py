@@ -9,7 +9,7 @@ from tests.wdrip.clients.credentials.conftest import POLICY, key_of
 from tests.wdrip.nodes.conftest import bundle, sandbox
 from tests.wdrip.nodes.recording import Recording, await_log, read_log, start_recorder
 from wdrip.clients.oss import Bucket
-from wdrip.nodes.launcher import MAX_TOKEN_CHARACTERS, ExitCode
+from wdrip.nodes.launcher import ExitCode
 from wdrip.nodes.recorder_operations import install_recorder, is_delivered, renew_recorder
 
 __all__ = ["bundle", "sandbox"]
@@ -45,7 +45,7 @@ def master(sandbox, bundle):
 @pytest.fixture
 def with_token(company, bundle, tmp_path):
     """Return a function that opens the bucket with a new token."""
-    company.admin.set_account(token_characters=MAX_TOKEN_CHARACTERS)
+    company.admin.set_account(token_characters=4000)
 
     def open_bucket():
         token = key_of(company.admin.issue_token("wdrip", POLICY, 600))

@@ -5,10 +5,7 @@ from typing import Any
 import pytest
 
 from wdrip.models.api.node_pool import NodePoolSpec
-from wdrip.nodes.kubeadm import JoinInput, NodeIdentity, join_config
-from wdrip.nodes.launcher import launch
-from wdrip.nodes.operations import join_worker
-from wdrip.planning.pools.spec import MAX_BYTES, find_name_problems, find_spec_problems
+from wdrip.planning.pools.spec import find_name_problems, find_spec_problems
 
 ZONES = ("cn-hangzhou-k", "cn-hangzhou-h")
 
@@ -90,34 +87,6 @@ def test_name_too_long_for_a_label_is_refused() -> None:
     assert "has 64 characters" in str(find_name_problems("a" * 64)[0])
 
 
-def test_what_does_not_fit_into_one_command_is_refused_and_what_is_accepted_fits() -> None:
-    """64 long kubelet arguments, or as many labels or taints."""
-    labels = {f"example.com/{number:050}": "v" * 60 for number in range(64)}
-    (problem,) = problems(labels=labels)
-    assert f"the limit is {MAX_BYTES}" in problem
-    flags = ("eviction-soft", "eviction-hard", "eviction-minimum-reclaim")
-    more_flags = ("kube-reserved", "system-reserved", "feature-gates")
-    longest: list[dict[str, Any]] = [
-        {"kubeletArguments": dict.fromkeys((*flags, *more_flags), "~" * 980)},
-        {"labels": dict(list(labels.items())[:48])},
-        {"taints": [{"key": f"k{n:040}", "value": "v" * 60, "effect": "NoSchedule"} for n in range(32)]},
-    ]
-    for given in longest:
-        assert not problems(**given)
-        spec = NodePoolSpec.read({"infra": {"desiredCapacity": 1}, **given})
-        name, ip = "192.168.100.100.i-bp12a2wcmbrd4383cai3", "192.168.100.100"
-        identity = NodeIdentity(
-            name,
-            ip,
-            name,
-            spec.kubelet_arguments,
-            {**spec.labels, "wdrip/nodepool": "p" * 63},
-            tuple(spec.taints),
-        )
-        config = join_config(JoinInput("v1.35.2", identity, control_plane=False))
-        assert launch(join_worker(config, name, f"apiserver.{'c' * 54}.wdrip", ip), 300)
-
-
 def test_duplicate_taint_is_reported() -> None:
     twice = [{"key": "a", "effect": "NoSchedule"}, {"key": "a", "value": "b", "effect": "NoSchedule"}]
     assert len(problems(taints=twice)) == 1
@@ -125,3 +94,9 @@ def test_duplicate_taint_is_reported() -> None:
 
 def test_all_problems_are_reported_together() -> None:
     assert len(problems(labels={"wdrip/x": "", "kubernetes.io/x": ""}, autoscaling={"min": 2, "max": 1})) == 3
+
+
+def test_labels_and_taints_have_no_limit_on_their_total_length() -> None:
+    labels = {f"example.com/{number:050}": "v" * 60 for number in range(64)}
+    taints = [{"key": f"k{number:040}", "value": "v" * 60, "effect": "NoSchedule"} for number in range(32)]
+    assert not problems(labels=labels, taints=taints)

@@ -363,7 +363,7 @@ class SimulatedClients:
 
     def install(self, patch: pytest.MonkeyPatch) -> None:
         """Stand in for what has no bearing on the API: software, keys, and etcd's own reports."""
-        patch.setattr(run_command, "launch", lambda operation, _seconds: operation.script)
+        patch.setattr(run_command, "launch", lambda operation, _seconds: [operation.script])
         patch.setattr(cluster_api, "read_session_bundle", read_encrypted_bundle)
         patch.setattr(bootstrap, "install_package", lambda *_, **__: self._sleep(40))
         patch.setattr(bootstrap, "prepare_identity", lambda *_: "simulated")

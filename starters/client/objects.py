@@ -98,10 +98,7 @@ class ObjectsRun(Generic[Result]):
             answer: RestoreResult | RestorePlan = self._wait(
                 self.started.wait(lambda: self._poll(lambda state: state.plan))
             )
-        except InvalidInput as error:
-            if error.field == "worker":
-                # A worker that is too old for the workflow cannot answer its query either.
-                raise
+        except InvalidInput:
             # The workflow has failed. If it rejected its own plan, a query still returns that plan.
             plan = self._wait(self._query()).plan
             if plan is None:

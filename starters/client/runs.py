@@ -26,7 +26,7 @@ from starters.client.temporal import (
     translate_rpc_errors,
 )
 from wdrip import names
-from wdrip.errors import InvalidInput, PermanentError
+from wdrip.errors import PermanentError
 from wdrip.models.backup.requests import OwnedRef
 from wdrip.models.base.times import describe_duration
 from wdrip.models.cluster.record import ClusterRecord
@@ -109,7 +109,7 @@ class Run(Generic[Result]):
     async def wait(self, poll: Callable[[], Awaitable[Found | None]] | None) -> Result | Found:
         """Return the workflow's result, or stop early with the first value that `poll` returns.
 
-        Raises InvalidInput if the worker is too old for the workflow, and PermanentError after the timeout.
+        Raises PermanentError after the timeout.
         """
         job, began, picked_up = self.job, monotonic(), False
         while True:
@@ -119,7 +119,7 @@ class Run(Generic[Result]):
                 return await asyncio.wait_for(self.handle.result(), seconds)
             if (await self.retry(self.handle.describe)).status is not WorkflowExecutionStatus.RUNNING:
                 return await self.retry(self.handle.result)
-            picked_up = picked_up or await self.retry(self._check_worker)
+            picked_up = picked_up or await self.retry(self._is_picked_up)
             waited = monotonic() - began
             if job.timeout is not None and waited > job.timeout.total_seconds():
                 raise PermanentError(
@@ -131,16 +131,9 @@ class Run(Generic[Result]):
                 return early_result
             await asyncio.sleep(_POLL_SECONDS)
 
-    async def _check_worker(self) -> bool:
-        """Return True once a worker has picked up the run. Raises InvalidInput if the worker is too old."""
-        too_old = False
+    async def _is_picked_up(self) -> bool:
+        """True once a worker has picked up the run."""
         async for event in self.handle.fetch_history_events():
             if event.HasField("workflow_task_completed_event_attributes"):
                 return True
-            too_old |= "is not registered" in event.workflow_task_failed_event_attributes.failure.message
-        if too_old:
-            # Otherwise the workflow would run unexpectedly after the worker is upgraded.
-            await self.handle.terminate(reason="the worker does not have this workflow")
-            problem = f"the worker has no workflow {self.job.workflow}: it is older than this command"
-            raise InvalidInput("worker", problem, "upgrade the worker; see `wdrip rollout status`")
         return False

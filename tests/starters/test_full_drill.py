@@ -1,24 +1,19 @@
 """`wdrip backup verify --full`, and what `wdrip status` shows of full drills and sandboxes."""
 
-import asyncio
 import json
 from datetime import timedelta
 
 import pytest
 from rich.console import Console
 from rich.tree import Tree
-from temporalio.client import Client
 
 from starters import backup
 from starters.client.status_models import ClusterHealth
 from starters.view.status import add_sandboxes
 from tests.starters.backups import NEWEST, cluster, user, worker  # noqa: F401 - fixtures
-from tests.starters.errors import assert_invalid, error_line
 from tests.starters.statuses import NOW, facts, status_of
-from wdrip import names
 from wdrip.models.sandbox.drill import FullDrillResult, FullDrills, ObjectCounts
 from wdrip.models.sandbox.machine import MACHINE_LIFETIME, Purpose, SandboxMachine
-from worker import WORKFLOWS
 
 PASSED = FullDrillResult(
     date=NEWEST, finished_at=NOW, ok=True, restore_seconds=41.2, read=ObjectCounts(objects=300, secrets=7)
@@ -84,15 +79,3 @@ def test_the_exit_code_is_the_verdict(user, cluster, capsys):  # noqa: F811
 def test_a_policy_of_less_than_an_hour_is_rejected(cluster, worker, capsys):  # noqa: F811
     assert backup.main(["policy", cluster, "--set", "fullDrillEverySeconds=60"]) == 2
     assert "is less than an hour" in capsys.readouterr().err
-
-
-def test_a_worker_that_is_too_old_is_reported(user, cluster, monkeypatch, capsys):  # noqa: F811
-    async def read_status():
-        client = await Client.connect(user.temporal_address)
-        return (await client.get_workflow_handle(names.full_drill_workflow_id(cluster)).describe()).status
-
-    monkeypatch.setattr("worker.WORKFLOWS", [each for each in WORKFLOWS if "FullDrill" not in each.__name__])
-    with user.backend.worker(names.TASK_QUEUE, user.world):
-        assert backup.main(["verify", cluster, "--full"]) == 2
-    assert_invalid(error_line(capsys), "worker", "no workflow FullDrill: it is older than this command")
-    assert asyncio.run(read_status()).name == "TERMINATED"

@@ -474,16 +474,6 @@ def test_nothing_is_overwritten_if_the_backup_before_it_fails(cluster, api):
     assert api.writes == []
 
 
-def test_a_worker_that_is_too_old_does_not_run_the_request_after_its_upgrade(lab, cluster, monkeypatch):
-    monkeypatch.setattr("wdrip.models.objects.requests.DIFF_WORKFLOW", "LaterWorkflow")
-    monkeypatch.setattr("starters.client.objects._id_suffix", lambda _: "1")
-    assert_invalid(cluster.diff(fails=2).error, "worker", "is older than this command")
-    described = lab.run(lab.temporal.get_workflow_handle(f"{cluster.name}/diff/1").describe())
-    assert described.status.name == "TERMINATED"
-    monkeypatch.setattr("wdrip.models.objects.requests.RESTORE_WORKFLOW", "LaterWorkflow")
-    assert_invalid(cluster.restore(*SHOP, "--yes", fails=2).error, "worker", "is older than this command")
-
-
 def test_a_diff_names_fields_and_the_kinds_that_it_could_not_compare(cluster, api):
     cluster.back_up(unreadable={"carts.example.com": "its conversion webhook is down"})
     api.delete(POD, NAMESPACE)

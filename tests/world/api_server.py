@@ -13,8 +13,7 @@ from typing import Any, Literal
 from aiohttp import web
 
 from wdrip import names
-from wdrip.clients.kubernetes.api import MASTER_SETS, NODE_POOLS, NODES, PODS
-from wdrip.clients.kubernetes.stream import ETCD_CHECK
+from wdrip.clients.kubernetes.api import ETCD_CHECK, MASTER_SETS, NODE_POOLS, NODES, PODS
 from wdrip.security import pki
 from wdrip.security.pki import KeyPair
 

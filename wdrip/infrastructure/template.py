@@ -387,7 +387,6 @@ def _outputs(config: ClusterConfig) -> dict[str, Any]:
         "VpcId": _vpc_id(config),
         "VSwitchIds": {zone: _vswitch_id(config, zone) for zone in config.iaas.all_zones},
         "SecurityGroupId": _ref("SecurityGroup"),
-        # For users, and for the previous version of wdrip, which requires it.
         "LoadBalancerId": _ref("ApiLoadBalancer"),
         "PrivateEndpoint": _attribute("ApiLoadBalancer", "IpAddress"),
         "MasterRole": _attribute("KubernetesMasterRole", "RoleName"),

@@ -3,7 +3,6 @@
 from typing import Any
 
 from wdrip.models.change_state.template import Transition
-from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.component_arguments import ADMISSION_PLUGINS, Oidc
 from wdrip.models.config.software import Kubernetes
 from wdrip.models.config.spellings import wrap_certificates
@@ -33,11 +32,6 @@ def api_server_files(kubernetes: Kubernetes) -> dict[str, str]:
     if kubernetes.oidc is not None and kubernetes.oidc.ca:
         files[OIDC_CA_FILE] = wrap_certificates(kubernetes.oidc.ca)
     return files
-
-
-def token_issuer(config: ClusterConfig) -> str:
-    """Return the issuer of new service account tokens."""
-    return config.kubernetes.api_server.extra_args.get(ISSUER, default_issuer(config.network.domain))
 
 
 def default_issuer(dns_domain: str) -> str:

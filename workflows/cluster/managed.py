@@ -121,11 +121,9 @@ class ManagedCluster:
         )
         self.events.record_operation(operation, notify=notify)
 
-    def log_request(
-        self, what: str, by: str, started: datetime, failure: str = "", subject: str = "the cluster"
-    ) -> None:
+    def log_request(self, what: str, by: str, started: datetime, failure: str = "") -> None:
         """Record an operation on the whole cluster that a user requested."""
-        self.log_operation(what, subject, describe_requester(by), started, failure, by=by)
+        self.log_operation(what, "the cluster", describe_requester(by), started, failure, by=by)
 
     def update_record(self, **changes: object) -> None:
         """Change the workflow's copy of the record. The index is not written."""

@@ -49,8 +49,6 @@ async def pause(cluster: ManagedCluster, request: PauseRequest) -> Accepted:
     notes += await _try_save(cluster)
     if step := cluster.tracker.running_step:
         notes.append(f"a step is still running: {step.title}")
-    if workflow.info().is_target_worker_deployment_version_changed():
-        notes.append("the cluster is moving to another version of wdrip; 0.3.0 and earlier ignore a pause")
     return cluster.accepted("pause", *notes)
 
 

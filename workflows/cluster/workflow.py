@@ -263,7 +263,7 @@ class Cluster:
 
     @withdraw.validator
     def _validate_withdraw(self, request: WithdrawRequest | None = None) -> None:
-        # Older clients send no argument; the rejection tells them what to send.
+        # A client may send no argument; the rejection then says what to send.
         validators.require_same_cluster(self._cluster, request or ClusterRef())
 
     def _note_running_step(self) -> list[str]:

@@ -29,7 +29,6 @@ if TYPE_CHECKING:
 
 Json = dict[str, Any]
 
-ETCD_CHECK = kubernetes.ETCD_CHECK
 
 REACH_SECONDS = 5
 """Time limit of the health check, and of establishing a connection."""
@@ -153,13 +152,13 @@ class ClusterStream:
 
     async def check_health(self) -> None:
         """Raise StreamError unless the server can read from etcd. Without etcd it still serves its cache."""
-        async with self._request(ETCD_CHECK, REACH_SECONDS) as response:
+        async with self._request(kubernetes.ETCD_CHECK, REACH_SECONDS) as response:
             text = await _read_body(response)
             with reject_malformed():
                 # Another service may be listening there, e.g. one that returns a login page.
                 if text != b"ok":
                     # `reject_malformed` converts this to a StreamError.
-                    raise ValueError(ETCD_CHECK)
+                    raise ValueError(kubernetes.ETCD_CHECK)
 
     async def get(self, path: str) -> Json:
         """Read one object. A failure closes the connection, so the next call may reach another master."""

@@ -97,19 +97,4 @@ def list_ends(timeline: Timeline, previous: BackupEntry) -> list[Span]:
 
 def derive_history(snapshot: SnapshotFacts) -> str:
     """Return the id of the history that begins with this snapshot. A retry gets the same id."""
-    return _derive(snapshot.history, snapshot.sha256)
-
-
-def follows_abandoned_history(entries: Sequence[BackupEntry]) -> bool:
-    """True if the newest backup's history began when etcd went back, and backups from before that remain.
-
-    entries: those of one cluster, newest first.
-    """
-    current = entries[0].history if entries else ""
-    others = {entry.history for entry in entries} - {current}
-    hashes = (entry.sha256 for entry in entries if entry.history == current)
-    return any(_derive(other, sha256) == current for sha256 in hashes for other in others)
-
-
-def _derive(history: str, sha256: str) -> str:
-    return hashlib.sha256(f"{history} {sha256}".encode()).hexdigest()[:16]
+    return hashlib.sha256(f"{snapshot.history} {snapshot.sha256}".encode()).hexdigest()[:16]

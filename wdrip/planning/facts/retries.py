@@ -32,11 +32,9 @@ def list_failures(
     return list(takewhile(lambda attempt: attempt.outcome is not Outcome.DONE, attempts))
 
 
-def count_failures(
-    memory: Memory, subject: str, step: StepKind, at: datetime, period: timedelta = RECENT
-) -> int:
+def count_failures(memory: Memory, subject: str, step: StepKind, at: datetime) -> int:
     """Count the step's recent failures on the subject since its last success."""
-    return len(list_failures(memory, subject, step, at, period))
+    return len(list_failures(memory, subject, step, at, RECENT))
 
 
 def last_refusal(memory: Memory, subject: str, step: StepKind) -> Refusal | None:

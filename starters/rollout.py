@@ -115,8 +115,10 @@ def rescue() -> int:
 async def _rescue() -> int:
     """Move the workflows that are stuck on another version of wdrip, and report on each."""
     from starters.client.worker_versions import rescue as rescue_all
+    from wdrip.planning.worker_versions.plan import suggest_termination
 
-    build, rescued = await rescue_all(await _connect())
+    client = await _connect()
+    build, rescued = await rescue_all(client)
     if not rescued:
         log(
             "nothing to rescue: no workflow is failing on a non-current version or lacks a worker. If a "
@@ -130,9 +132,10 @@ async def _rescue() -> int:
             remedy = f"start a worker of version {workflow.build_id}, or promote a newer one"
             log(f"{workflow.id}: {result.blocker}; {remedy}")
         else:
+            remedy = suggest_termination(workflow, client.service_client.config.target_host, client.namespace)
             log(
                 f"{workflow.id}: version {build} cannot continue this workflow; start a worker of "
-                f"version {workflow.build_id}, which started it"
+                f"version {workflow.build_id}, which started it, or {remedy}"
             )
     return DONE if all(result.moved for result in rescued) else FAILED
 

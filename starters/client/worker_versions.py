@@ -66,7 +66,7 @@ class Rescue:
     moved: bool
     """True if the current version has taken it over; otherwise that version cannot continue its history."""
     blocker: str = ""
-    """If no rescue was tried: why the current version must not take it over."""
+    """Set if the current version must not even adopt its cluster, and says why."""
 
 
 async def read_worker_versions(client: Client) -> WorkerVersions:
@@ -149,17 +149,17 @@ async def _require_format(
     The current version counts even without clusters, for the backups of deleted ones. `force` ignores those.
     """
     writers = {workflow.build_id for workflow in moving} | {"" if force else state.deployment.current}
-    if conflict := await _find_format_conflict(client, writers, build):
+    if conflict := describe_format_conflict(await _read_formats(client, writers, build), build):
         raise InvalidInput("--build-id", conflict, "choose a newer version; nothing was changed")
 
 
-async def _find_format_conflict(client: Client, writers: set[str], build: str) -> str:
+async def _read_formats(client: Client, writers: set[str], build: str) -> dict[str, int]:
     formats = {build: 0}
     with translate_rpc_errors():
         # During a first ramp, the current version has no build ID.
         for version in sorted((writers | {build}) - {""}):
             formats[version] = await retry_read(partial(get_storage_format, client, version))
-    return describe_format_conflict(formats, build)
+    return formats
 
 
 async def rescue(client: Client) -> tuple[str, list[Rescue]]:
@@ -173,12 +173,14 @@ async def rescue(client: Client) -> tuple[str, list[Rescue]]:
         raise InvalidInput("worker", "no worker of the current version runs", "start one, then try again")
     build = current.version.build_id
     workflows = find_workflows_to_rescue(state.versions, build)
-    sources = {workflow.build_id for workflow in workflows}
-    blockers = {source: await _find_format_conflict(client, {source}, build) for source in sources}
+    formats = await _read_formats(client, {workflow.build_id for workflow in workflows}, build)
     slots = asyncio.Semaphore(_MAX_PARALLEL)
 
     async def rescue_one(workflow: OpenWorkflow) -> Rescue:
-        if blocker := blockers[workflow.build_id]:
+        source = workflow.build_id
+        if formats[source] != formats[build]:
+            # Documents are migrated to a newer format, but a workflow's history is not.
+            blocker = describe_format_conflict({each: formats[each] for each in (source, build)}, build)
             return Rescue(workflow, moved=False, blocker=blocker)
         async with slots:
             return Rescue(workflow, await _try_move(client, workflow, build))

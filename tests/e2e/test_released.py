@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 import pytest
 
+from tests.advice.follow import find_arguments
 from tests.contract.releases import REPOSITORY, unpack
 from tests.e2e.conftest import ExampleConfig
 from tests.e2e.host import traces
@@ -142,6 +143,41 @@ def test_a_cluster_of_the_release_is_rolled_out_to_this_code(own_stack, tmp_path
             assert (after["uid"], after["machines"][0]) == (created["uid"], created["machines"][0])
             assert "by the release" in stack.kubectl(kubeconfig, "get", "configmap", "before", "-o", "yaml")
             new.wdrip("delete", "-n", CLUSTER, "--delete-backups", "--yes", "--wait")
+    assert_nothing_left(stack, CLUSTER)
+
+
+def test_a_cluster_of_0_6_0_whose_worker_is_gone_is_terminated_and_adopted(own_stack, tmp_path_factory):
+    stack = own_stack
+    stack.build()
+    old = Version(stack, unpack("e93c2dc7", tmp_path_factory.mktemp("released")))
+    new = Version(stack, REPOSITORY)
+
+    with old.worker() as old_build:
+        old.wdrip("rollout", "promote", "--build-id", old_build)
+        old.wdrip("create", "--wait", "--config", str(ExampleConfig(stack, stack.home).write(CLUSTER)))
+        old_backup = old.json("backup", CLUSTER)["date"]
+        stack.until(lambda: not old.versions()[old_build]["others"], 300, "the old workflows to end")
+        (master,) = old.json("get", CLUSTER)["machines"]
+
+    with new.worker() as new_build:
+        new.wdrip("rollout", "promote", "--build-id", new_build)
+        stack.until(lambda: new.versions()[old_build]["stranded"], 180, "Temporal to miss the old worker")
+        refusal = stack.wdrip("rollout", "rescue", fails=1).err
+        stack.temporal(
+            *find_arguments(refusal, f"temporal workflow terminate --workflow-id {CLUSTER} --address")
+        )
+        new.wdrip(*find_arguments(refusal, "wdrip adopt"))
+
+        new.wdrip("status", CLUSTER, "--wait", "--timeout", "600")
+        backup = new.json("backup", CLUSTER)["date"]
+        assert backup != old_backup
+        new.wdrip("backup", "verify", CLUSTER, "--backup", backup)
+        assert new.versions()[new_build]["clusters"] == [CLUSTER]
+        assert [machine["instanceId"] for machine in new.json("get", CLUSTER)["machines"]] == [
+            master["instanceId"]
+        ]
+        assert len(machines(stack, CLUSTER)) == 1
+        new.wdrip("delete", "-n", CLUSTER, "--delete-backups", "--yes", "--wait")
     assert_nothing_left(stack, CLUSTER)
 
 

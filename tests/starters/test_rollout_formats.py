@@ -5,6 +5,7 @@ from contextlib import contextmanager
 import pytest
 
 from starters import rollout
+from tests.advice.follow import find_arguments
 from tests.starters.deployments import (
     NEW,
     OLD,
@@ -87,6 +88,25 @@ def test_a_cluster_is_not_rescued_by_a_version_of_an_older_format(
         assert rollout.main(["rescue"]) == 1
         assert REASON in capsys.readouterr().err
         assert clusters_on(capsys, NEW) == [name]
+
+
+def test_a_workflow_of_an_older_format_is_not_replayed_and_the_rescue_gives_the_steps(
+    operator, running, released, name, capsys, monkeypatch
+):
+    with released():
+        operator.start_cluster(name)
+    with running(NEW):
+        assert rollout.main(["promote"]) == 0
+        without = hide_workers(worker_deployment.describe_queue, OLD)
+        monkeypatch.setattr(worker_deployment, "describe_queue", without)
+        until(lambda: clusters_on(capsys, OLD) == [name])
+
+        assert rollout.main(["rescue"]) == 1
+
+        refusal = next(line for line in capsys.readouterr().err.splitlines() if f" {name}: " in line)
+        terminate = ["workflow", "terminate", "--workflow-id", name, "--address", operator.temporal_address]
+        assert find_arguments(refusal, "temporal workflow")[:6] == terminate
+        assert find_arguments(refusal, "wdrip adopt") == ["adopt", name]
 
 
 def test_without_clusters_an_older_format_becomes_current_only_by_force(operator, running, released, capsys):

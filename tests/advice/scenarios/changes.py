@@ -118,6 +118,16 @@ SCENARIOS: dict[tuple[str, str], tuple[int, list[str]]] = {
         )
         for command in ("wdrip pause", "wdrip resume")
     },
+    **{
+        ("wdrip/planning/worker_versions/plan.py", command): (
+            1,
+            [
+                "tests/e2e/test_released.py"
+                "::test_a_cluster_of_0_6_0_whose_worker_is_gone_is_terminated_and_adopted"
+            ],
+        )
+        for command in ("temporal workflow", "wdrip adopt")
+    },
     ("wdrip/planning/worker_versions/plan.py", "wdrip rollout"): (
         6,
         [

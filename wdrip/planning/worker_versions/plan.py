@@ -1,5 +1,6 @@
 """Decides which worker version clusters move to when a version of wdrip is deployed or rolled back."""
 
+import shlex
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
@@ -162,6 +163,15 @@ def suggest_rescue(use: VersionUse, versions: Sequence[VersionUse]) -> str:
     if target.created > use.version.created:
         return f"run `wdrip rollout promote --build-id {target.build_id}`, then {rescue}"
     return f"run `wdrip rollout undo --build-id {target.build_id}`, then {rescue}"
+
+
+def suggest_termination(workflow: OpenWorkflow, address: str, namespace: str) -> str:
+    """Say how to end a workflow that no available version can continue, and to manage its cluster again."""
+    options = shlex.join(["--workflow-id", workflow.id, "--address", address, "--namespace", namespace])
+    terminate = f"run `temporal workflow terminate {options}`"
+    if workflow.type != CLUSTER:
+        return terminate
+    return f"{terminate}, which drops the requests that have not begun, and then `wdrip adopt {workflow.id}`"
 
 
 def describe_dependents(use: VersionUse) -> str:

@@ -45,7 +45,7 @@ from wdrip.planning.facts.topology import instance_of, is_orphaned
 from wdrip.store.backups import BackupStore
 
 _NODES_PER_COMMAND = 100
-"""How many Nodes one command removes. A command's size is limited."""
+"""How many Nodes one operation removes. Their names are in one variable, whose length Linux limits."""
 
 
 def _describe_member(task: StageCall) -> backups.NewMember:

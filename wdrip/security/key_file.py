@@ -1,11 +1,9 @@
 """The key file: one 256-bit key in base64 on each line.
 
-A rotation adds a line and removes none. wdrip 0.3.0 reads the first line only, so a new key is appended and
-moves to the top once everything is encrypted with it.
+A rotation adds a line and removes none. The new key moves to the top once everything is encrypted with it.
 """
 
 import base64
-import codecs
 import errno
 import fcntl
 import hashlib
@@ -18,6 +16,7 @@ from pathlib import Path
 from typing import Self
 
 from wdrip.errors import InvalidInput
+from wdrip.models.base.files.source import detect_text
 
 FIELD = "encryptionKeyFile"
 KEY_BYTES = 32
@@ -29,7 +28,7 @@ LOSS = (
 )
 
 _MIN_KEY_FRAGMENT = 16
-"""Shorter text after a key is a user's note, which earlier releases ignored, and not a damaged key."""
+"""Shorter text after a key is a user's note, and not a damaged key."""
 _KEY_CHARACTERS = 43
 """Length of 32 bytes in base64, without the final `=`."""
 _BASE64 = "A-Za-z0-9+/"
@@ -193,12 +192,8 @@ def _fingerprint(key: bytes) -> str:
 
 
 def _decode(content: bytes) -> str:
-    if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        text = content.decode("utf-16", errors="replace")
-    else:
-        text = content.decode("utf-8-sig", errors="replace")
-    # UTF-16 without a byte order mark is ASCII with zeros in between.
-    return text.replace("\0", "")
+    """Only a comment can be other than ASCII, so Latin-1 stands for every other encoding."""
+    return str(detect_text(content, ["utf_8", "utf_16", "latin_1"]))
 
 
 def _write(path: Path, text: str) -> None:

@@ -165,7 +165,7 @@ class Rotation:
         self._wait(
             "the secrets of clusters", reencrypt_remaining, "the key file can still decrypt everything"
         )
-        # Move the new key to the file's first line, which is the only one that wdrip 0.3.0 reads.
+        # A bucket without a key adopts the file's first one, which must not be the retired key.
         if (in_file := load_key(self.provider)).id != fingerprint:
             replace_file(self._path, in_file.select(fingerprint))
         self._delete_reports()

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import BinaryIO, Self
 
-from charset_normalizer import from_bytes
+from charset_normalizer import CharsetMatch, from_bytes
 
 from wdrip.errors import InvalidInput
 
@@ -68,11 +68,7 @@ class Source:
 
     @classmethod
     def read_stream(cls, stream: BinaryIO, name: str, limits: Limits = SETTINGS) -> Self:
-        content = _read_within_limit(stream, name, limits)
-        # These options turn the statistics off, which take some valid UTF-8 files for GB18030.
-        found = from_bytes(
-            content, cp_isolation=_ENCODINGS, steps=1, chunk_size=1, threshold=100, preemptive_behaviour=False
-        ).best()
+        found = detect_text(_read_within_limit(stream, name, limits), _ENCODINGS)
         if found is None:
             raise InvalidInput(name, "is not text in UTF-8, UTF-16 or GBK", "save the whole file as UTF-8")
         text = str(found)
@@ -89,6 +85,14 @@ class Source:
 
     def encode(self, text: str) -> bytes:
         return text.replace("\n", self.newline).encode(self.encoding)
+
+
+def detect_text(content: bytes, encodings: list[str]) -> CharsetMatch | None:
+    """Decode the content with one of these encodings; None if none fits."""
+    # These options turn the statistics off, which take some valid UTF-8 files for GB18030.
+    return from_bytes(
+        content, cp_isolation=encodings, steps=1, chunk_size=1, threshold=100, preemptive_behaviour=False
+    ).best()
 
 
 def _read_within_limit(stream: BinaryIO, name: str, limits: Limits) -> bytes:

@@ -66,7 +66,7 @@ def test_last_before_is_never_later_and_is_idempotent(
         ("* 24 * * *", "has the hour outside 0-23"),
         ("* * 0 * *", "has the day of month outside 1-31"),
         ("* * * 13 *", "has the month outside 1-12"),
-        ("* * * * 7", "has the day of week outside 0-6"),
+        ("* * * * 8", "has the day of week outside 0-6"),
         ("5-1 * * * *", "has the minute outside"),
         ("*/0 * * * *", "has the minute outside"),
         ("a * * * *", "invalid syntax: a"),

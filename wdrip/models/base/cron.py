@@ -16,9 +16,6 @@ _PART = r"(?:\*|\d{1,2}(?:-\d{1,2})?)(?:/\d{1,2})?"
 _FIELD = re.compile(rf"{_PART}(?:,{_PART})*")
 """The syntax that cronsim and Temporal interpret alike. Only cronsim knows names, `L` and `#`."""
 
-_SUNDAY_AS_SEVEN = re.compile(r"(?:^|[,-])7(?!\d)")
-"""Sunday written as 7. `normalize_cron` replaces it, because older wdrip versions could not read it."""
-
 _MONTHS = ("JAN", "FEB", "MAR", "APR", "MAY", "JUN", "JUL", "AUG", "SEP", "OCT", "NOV", "DEC")
 _WEEKDAYS = ("SUN", "MON", "TUE", "WED", "THU", "FRI", "SAT")
 _UP_TO_SEVEN = re.compile(r"(?:0?([0-7])-)?7(?:/([1-9][0-9]?))?")
@@ -60,8 +57,7 @@ class Cron:
                 raise ValueError(f"has a {name} with invalid syntax: {text}")
             # Check each field on its own, so that the error can name it.
             alone = [text if index == position else "*" for position in range(len(fields))]
-            has_weekday_seven = name == "day of week" and _SUNDAY_AS_SEVEN.search(text)
-            if has_weekday_seven or not _is_valid(" ".join(alone)):
+            if not _is_valid(" ".join(alone)):
                 raise ValueError(f"has the {name} outside {limits}: {text}")
         self._fields = tuple(_RANGE_OF_ONE.sub(r"\1", field) for field in fields)
         if not _is_valid(" ".join(self._fields)):
@@ -95,7 +91,7 @@ class Cron:
 def normalize_cron(expression: str) -> str:
     """Rewrite names, Sunday as 7, and macros such as `@daily` to the numbers that `Cron` accepts.
 
-    Every version of wdrip can read the result. Any other expression is returned unchanged.
+    A plan then sees no difference between such spellings. Any other expression is returned unchanged.
     """
     fields = expression.split()
     if len(fields) != len(_FIELDS):

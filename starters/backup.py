@@ -131,7 +131,9 @@ def policy(name: str, changes: tuple[str, ...], yes: bool, output: str) -> int:
     from starters.client.session import load_config, open_bucket, require_record
     from starters.client.settings import apply_policy_changes, configure, read_requested_record
     from starters.view.backups import policy_table
+    from wdrip.models.base.defaults import find_defaults
     from wdrip.models.cluster.settings import Settings
+    from wdrip.models.config.cluster import SHOWN_IF_SET
     from wdrip.planning.backup.policy_change import shortens_retention
     from wdrip.store.policy_change import warn_of_policy
     from wdrip.store.second_copies import require_second_bucket, second_bucket
@@ -160,7 +162,8 @@ def policy(name: str, changes: tuple[str, ...], yes: bool, output: str) -> int:
     if output in TABLES:
         print(policy_table(backup_policy, output))
     else:
-        print(format_document("BackupPolicy", backup_policy.model_dump(mode="json", by_alias=True), output))
+        hidden = find_defaults(backup_policy, SHOWN_IF_SET)
+        print(format_document("BackupPolicy", backup_policy.model_dump(mode="json", exclude=hidden), output))
     return DONE
 
 

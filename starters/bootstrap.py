@@ -120,9 +120,10 @@ def _require_resumable(record: "ClusterRecord", file: "ClusterFile") -> None:
     # `nodeSetup` cannot be compared: the record has revisions where the file has content.
     stored = record.config.model_dump(by_alias=True, exclude={"node_setup"})
     from_file = file.config.without_token().model_dump(by_alias=True, exclude={"node_setup"})
-    # A missing `continuous` means "off" in the record, but "unchanged" in the file.
-    is_continuous = stored["backup"].setdefault("continuous", False)
-    from_file["backup"].setdefault("continuous", is_continuous)
+    # A `continuous` of None means "off" in the record, but "unchanged" in the file.
+    stored["backup"]["continuous"] = bool(record.config.backup.continuous)
+    if file.config.backup.continuous is None:
+        from_file["backup"]["continuous"] = stored["backup"]["continuous"]
     if changed := sorted(key for key in stored | from_file if stored.get(key) != from_file.get(key)):
         log(f"warning: the cluster differs from the file in {', '.join(changed)}; bootstrap changes nothing")
 

@@ -207,8 +207,7 @@ class Backups(ActivityGroup):
             if uploaded.lineage:
                 store.bucket.put(names.backup_lineage_key(record.name, date), uploaded.lineage.encode())
         else:
-            # Omit `history`, which only deltas need. wdrip 0.4.0 does not know this field, and would
-            # therefore ignore the backup's second copy.
+            # No delta is replayed onto a snapshot without a history.
             entry = entry.model_copy(update={"history": ""})
         store.write_entry(entry)
         return entry

@@ -31,7 +31,7 @@ def present_config(record: ClusterRecord) -> ClusterConfig:
 
 def format_config(config: ClusterConfig, output: str = "yaml") -> str:
     """Return the configuration as `yaml` or `json`, with defaults, without secrets, in a fixed key order."""
-    document = _normalize(config, config.model_dump(mode="json", by_alias=True))
+    document = _normalize(config, config.dump_for_users())
     return to_json(document, indent=2) if output == "json" else to_yaml(document).removesuffix("\n")
 
 

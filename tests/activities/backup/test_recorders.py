@@ -71,7 +71,8 @@ def test_a_backup_does_not_wait_for_a_master_that_is_still_joining(recorded):
 
 
 def test_a_cluster_without_the_setting_gets_nothing(harness):
-    assert {"history", "settings_digest"}.isdisjoint(harness.take("first").model_dump())
+    entry = harness.take("first")
+    assert (entry.history, entry.settings_digest) == ("", "")
     harness.run(Recorders(harness.cloud.clients(), harness.record).install, "i-m1")
     assert recorder_commands(harness) == []
     assert not [

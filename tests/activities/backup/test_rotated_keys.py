@@ -116,7 +116,7 @@ def test_a_snapshot_whose_data_is_older_than_its_secrets_rejects_no_delta(cluste
 def test_a_retried_backup_has_the_trust_of_the_time_before_its_snapshot(tmp_path, run, record, monkeypatch):
     cloud = backed_up_cloud(tmp_path)
     harness = Harness(cloud, run, running(cloud, record))
-    assert "trust_serial" not in harness.take("never rotated").model_dump()
+    assert harness.take("never rotated").trust_serial == 0
 
     def advance(serial):
         rotation = with_trust(None, Trust(serial=serial, issuer=1, other=2), datetime.now(UTC))

@@ -1,7 +1,6 @@
 """An installation is known by the id of its Temporal namespace, or else by its address."""
 
 import asyncio
-import json
 from datetime import UTC, datetime
 
 import pytest
@@ -58,10 +57,6 @@ def test_who_may_back_up_and_who_may_adopt(owner_id, asking, same, adopts):
     assert (
         allowed(lambda: choose_epoch("c1", 1, owner, run="2", installation=asking, take_over=False)) is adopts
     )
-
-
-def test_earlier_versions_find_their_own_text_in_an_owner():
-    assert json.loads(owned_by(Installation(ADDRESS, "a")).model_dump_json())["installation"] == ADDRESS
 
 
 async def test_temporal_gives_one_id_however_its_address_is_spelled(tmp_path):

@@ -61,9 +61,9 @@ def test_bad_settings_are_refused_with_field_and_remedy(sections: dict, field: s
     assert "secret" not in str(refused.value)
 
 
-def test_unused_settings_are_not_stored() -> None:
-    stored = example_config("c1").model_dump()
-    keys = {*stored, *stored["iaas"], *stored["runtime"]}
+def test_unused_settings_are_not_shown() -> None:
+    shown = example_config("c1").dump_for_users()
+    keys = {*shown, *shown["iaas"], *shown["runtime"]}
     assert not keys & {"apiEndpoint", "vpc", "deploymentSet", "metadataTokens", "registries"}
 
 

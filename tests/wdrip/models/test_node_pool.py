@@ -69,12 +69,6 @@ def test_desired_capacity_is_optional_only_with_autoscaling():
     assert "`autoscaling`" in refused.value.remedy
 
 
-def test_unset_newer_fields_are_not_serialized():
-    """Its digest identifies the pool's shape across versions, and older versions reject unknown fields."""
-    written = NodePoolSpec.read({"infra": {"desiredCapacity": 1}}).model_dump()
-    assert not {"deletionProtection", "strategy"} & written.keys()
-
-
 @pytest.mark.parametrize(
     ("strategy", "size", "limits"),
     [

@@ -39,7 +39,7 @@ def test_content_is_read_unchanged_and_is_never_serialized():
         assert "swordfish" not in text and "agent.yaml" not in text
     with pytest.raises(InvalidInput, match="cannot be sent in a request"):
         CreateRequest.model_validate_json(payload).config.node_setup.require_known(())
-    assert "nodeSetup" not in ClusterConfig.from_yaml(FILE).model_dump_json()
+    assert "nodeSetup" not in format_config(ClusterConfig.from_yaml(FILE))
 
 
 @pytest.mark.parametrize(

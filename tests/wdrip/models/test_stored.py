@@ -110,7 +110,17 @@ STORED: list[Stored] = [
     ),
 ]
 
-_NO_FIELDS = ("etags", "labels", "annotations", "definitions", "left_out", "extraArgs", "arguments")
+_NO_FIELDS = (
+    "etags",
+    "labels",
+    "annotations",
+    "definitions",
+    "left_out",
+    "extraArgs",
+    "arguments",
+    "tags",
+    "named",
+)
 """Their keys are data."""
 
 
@@ -218,10 +228,6 @@ def test_index_keeps_its_own_unknown_fields_when_entries_come_and_go() -> None:
     index = BackupIndex.model_validate({"entries": [entry(DATE)], "future": FUTURE})
     changed = index.with_entry(entry("20211002-1034")).without({DATE})
     assert json.loads(changed.model_dump_json())["future"] == FUTURE
-
-
-def test_fully_readable_index_stays_readable_for_older_versions() -> None:
-    assert set(json.loads(BackupIndex.of([entry(DATE)]).model_dump_json())) == {"entries"}
 
 
 def test_unreadable_package_entry_is_preserved_and_affects_no_other() -> None:

@@ -17,6 +17,7 @@ from pydantic import BeforeValidator, Field, Strict, StringConstraints, field_va
 from wdrip.errors import InvalidInput
 from wdrip.models.api.conditions import Condition
 from wdrip.models.base import patterns
+from wdrip.models.base.defaults import find_defaults
 from wdrip.models.base.parsing import Document, field_error, read_document
 from wdrip.models.base.patterns import anchor
 from wdrip.models.base.text import Text
@@ -68,6 +69,13 @@ SIZE_REMEDY = "set the number of machines, or add `autoscaling` with min and max
 
 PERCENTAGE = "(100|[1-9]?[0-9])%"
 
+_DIGESTED_IF_SET = {
+    *("spot", "price_limit", "data_disks", "mount_path", "container_storage", "performance_level"),
+    *("encrypted", "kms_key_id", "setup", "strategy", "deletion_protection", "delete_local_volumes"),
+    *("workload_timeout_seconds", "ignore_budgets"),
+}
+"""Add each new field of the spec. Otherwise every pool counts as edited, and a stalled rollout resumes."""
+
 Effect = Literal["NoSchedule", "PreferNoSchedule", "NoExecute"]
 
 OnTimeout = Literal["Stop", "Delete"]
@@ -96,7 +104,6 @@ class SpotOptions(Document):
     price_limit: Annotated[float, Strict(), Field(ge=MIN_PRICE, le=MAX_PRICE)] | None = Field(
         default=None,
         alias="priceLimit",
-        exclude_if=lambda limit: limit is None,
         description="Highest hourly price of one instance, in the account's currency, with up to three "
         "decimals. By default, any market price is paid.",
     )
@@ -111,13 +118,11 @@ class DataDisk(Disk):
     mount_path: Annotated[str, StringConstraints(pattern=anchor(patterns.MOUNT_PATH))] | None = Field(
         default=None,
         alias="mountPath",
-        exclude_if=lambda path: path is None,
         description="Where to mount the disk, e.g. /mnt/data.",
     )
     container_storage: Annotated[bool, Strict()] = Field(
         default=False,
         alias="containerStorage",
-        exclude_if=lambda used: not used,
         description="Use the disk for containerd and the kubelet.",
     )
 
@@ -139,7 +144,6 @@ class PoolInfrastructure(Document):
     desired_capacity: _Count | None = Field(
         default=None,
         alias="desiredCapacity",
-        exclude_if=lambda number: number is None,
         description="Number of machines. Required without autoscaling. With autoscaling, additional "
         "machines are removed only when they are underused.",
     )
@@ -167,7 +171,6 @@ class PoolInfrastructure(Document):
     data_disks: Annotated[list[DataDisk], Field(max_length=MAX_DATA_DISKS)] = Field(
         default_factory=list,
         alias="dataDisks",
-        exclude_if=lambda disks: not disks,
         description="Additional disks of each machine, each with either mountPath or containerStorage. "
         "They are deleted with the machine.",
     )
@@ -176,7 +179,6 @@ class PoolInfrastructure(Document):
     )
     spot: SpotOptions | None = Field(
         default=None,
-        exclude_if=lambda spot: spot is None,
         description="If set, even to {}, new machines are spot instances, which ECS may reclaim.",
     )
 
@@ -265,21 +267,18 @@ class DrainPolicy(Document):
     delete_local_volumes: Annotated[bool, Strict()] = Field(
         default=False,
         alias="deleteLocalVolumes",
-        exclude_if=lambda consent: not consent,
         description="If true, machines are removed and replaced even if that destroys their local data. "
         "Set it only if the data is replicated.",
     )
     workload_timeout_seconds: Annotated[int, Strict(), Field(ge=0, le=MAX_DRAIN_SECONDS)] = Field(
         default=WORKLOAD_SECONDS,
         alias="workloadTimeoutSeconds",
-        exclude_if=lambda seconds: seconds == WORKLOAD_SECONDS,
         description="Seconds for which a rollout waits until evicted pods are Ready again. Defaults to "
         f"{WORKLOAD_SECONDS}. With 0, a rollout does not watch the workloads.",
     )
     ignore_budgets: Annotated[list[_BudgetName], Field(max_length=MAX_IGNORED_BUDGETS)] = Field(
         default_factory=list,
         alias="ignoreBudgets",
-        exclude_if=lambda budgets: not budgets,
         description="PodDisruptionBudgets, as namespace/name, that block no drain. Their pods are deleted "
         "after all other pods have left.",
     )
@@ -308,7 +307,6 @@ class NodePoolSpec(Document):
     )
     setup: Annotated[str, StringConstraints(pattern=anchor(patterns.DNS_LABEL))] | None = Field(
         default=None,
-        exclude_if=lambda name: name is None,
         description="Files and commands for the machines: a name under nodeSetup.named in the cluster's "
         "configuration.",
     )
@@ -323,12 +321,10 @@ class NodePoolSpec(Document):
     deletion_protection: Annotated[bool, Strict()] = Field(
         default=False,
         alias="deletionProtection",
-        exclude_if=lambda protected: not protected,
         description="If true, deleting the pool deletes no machine until this field is set to false.",
     )
     strategy: Strategy | None = Field(
         default=None,
-        exclude_if=lambda strategy: strategy is None,
         description="If set, even to {}, outdated machines are replaced. Otherwise a changed spec reaches "
         "only new machines, and only an upgrade replaces machines.",
     )
@@ -353,6 +349,12 @@ class NodePoolSpec(Document):
         if self.autoscaling is None:
             raise ValueError("the spec has neither desiredCapacity nor autoscaling")
         return self.autoscaling.min
+
+    def dump_for_digest(self) -> str:
+        """Return the spec as JSON, without `desiredCapacity`. Every version of wdrip gives the same text."""
+        exclude = find_defaults(self, _DIGESTED_IF_SET)
+        exclude["infra"]["desired_capacity"] = True
+        return self.model_dump_json(exclude=exclude)
 
     @property
     def marks(self) -> NodeMarks:

@@ -121,7 +121,7 @@ class SnapshotFacts(ObjectFacts):
     no checkpoint after it."""
     etcd_version: str
     """Without a leading `v`, e.g. `3.4.23`."""
-    history: str = Field("", exclude_if=lambda history: not history)
+    history: str = ""
     """The `Delta.history` of the deltas that continue this snapshot; empty without continuous backup."""
 
 
@@ -162,19 +162,19 @@ class BackupEntry(SnapshotFacts):
     purpose: BackupPurpose = BackupPurpose.UNKNOWN
     verdicts: tuple[Verification, ...] = ()
     """The latest verification of each kind, oldest first. A drill also replaces the structure check."""
-    second_copy: SecondCopy | None = Field(None, exclude_if=lambda copy: copy is None)
+    second_copy: SecondCopy | None = None
     """None if the policy asked for no copy."""
-    shared_resources: SharedResources | None = Field(None, exclude_if=lambda found: found is None)
+    shared_resources: SharedResources | None = None
     """None: unknown, because an earlier version took the backup or the API server did not answer."""
-    delta_proof: DeltaProof | None = Field(default=None, exclude_if=lambda proof: proof is None)
+    delta_proof: DeltaProof | None = None
     """None unless a drill has checked the deltas before it. It does not affect the snapshot's quality."""
-    settings_digest: str = Field("", exclude_if=lambda digest: not digest)
+    settings_digest: str = ""
     """Changes with the versions, settings and keys that open the backup. Empty without continuous backup."""
-    during_split: bool = Field(False, exclude_if=lambda split: not split)
+    during_split: bool = False
     """True if etcd was split, so that both sides may have written deltas of its history."""
-    base_only: bool = Field(False, exclude_if=lambda only: not only)
+    base_only: bool = False
     """True if the backup is retained only as a base for point-in-time recovery."""
-    trust_serial: int = Field(default=0, exclude_if=lambda serial: not serial)
+    trust_serial: int = 0
     """The cluster's `Trust.serial` before the snapshot began; 0 if it had never been rotated."""
 
     @model_validator(mode="after")
@@ -254,9 +254,8 @@ class BackupIndex(_Model):
     """`wdrip/backup/<name>/index.json`: a cluster's backups, newest first."""
 
     entries: tuple[BackupEntry, ...] = ()
-    not_understood: tuple[Date, ...] = Field((), exclude_if=lambda dates: not dates)
-    """Dates, newest first, of the backups whose entries the writer of this index could not read. Omitted when
-    empty, for versions that do not know this field."""
+    not_understood: tuple[Date, ...] = ()
+    """Dates, newest first, of the backups whose entries the writer of this index could not read."""
 
     @model_validator(mode="after")
     def _validate_order(self) -> Self:

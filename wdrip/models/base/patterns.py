@@ -39,9 +39,6 @@ DISK_SIZE = (
 DATA_DISK_GIGABYTES = range(1, 100_000)
 DATA_DISK_SIZE = rf"0*([1-9][0-9]{{0,4}}{GIB}|([1-9][0-9]?(\.0+)?|[0-9]{{1,2}}{QUARTERS}){TIB})"
 
-STORED_DISK_SIZE = r"[1-9]\d{0,8}(G|GB|GiB)?"
-"""The spellings that every version of wdrip reads."""
-
 REGISTRY = r"[a-z0-9]([a-z0-9.-]*[a-z0-9])?(:\d{1,5})?(/[a-z0-9]+([._-]+[a-z0-9]+)*)*"
 """Host and path of an image registry, without a scheme."""
 

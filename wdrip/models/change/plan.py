@@ -5,6 +5,7 @@ from typing import Annotated
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, PlainSerializer
 
 from wdrip.errors import InvalidInput
+from wdrip.models.base.defaults import dump_named
 from wdrip.models.base.parsing import validate_as_user_input
 from wdrip.models.base.stored import StoredEnum
 from wdrip.models.base.text import Text
@@ -21,18 +22,8 @@ from wdrip.models.reconcile.dependents import NameList
 MAX_VERSION_LENGTH = 64
 
 
-def _dump_named(config: ClusterConfig) -> dict[str, object]:
-    """Return what the user wrote. An empty setting is reset, but one that is left out stays."""
-    document = config.model_dump(mode="json", exclude_unset=True)
-    if "backup" in config.model_fields_set:
-        document["backup"] = config.backup.dump_named()
-    if "maintenance_windows" in config.model_fields_set:
-        document.setdefault("maintenanceWindows", [])
-    return document
-
-
 _UserConfig = Annotated[
-    ClusterConfig, BeforeValidator(validate_as_user_input(ClusterConfig)), PlainSerializer(_dump_named)
+    ClusterConfig, BeforeValidator(validate_as_user_input(ClusterConfig)), PlainSerializer(dump_named)
 ]
 
 

@@ -3,8 +3,6 @@
 from dataclasses import dataclass
 from datetime import datetime
 
-from pydantic import Field
-
 from wdrip.models.base.stored import Stored, StoredEnum
 from wdrip.models.base.text import Text
 from wdrip.models.change_state.rotation import Trust
@@ -63,8 +61,8 @@ class ChangeStage(Stored):
     replaces machines. So healing never launches a machine that the cluster is not prepared for."""
     package: PackageEntry | None = None
     """The package to rehearse with, or to load images from."""
-    finished: datetime | None = Field(default=None, exclude_if=lambda finished: finished is None)
-    trust: Trust | None = Field(default=None, exclude_if=lambda trust: trust is None)
+    finished: datetime | None = None
+    trust: Trust | None = None
     """Written to the record's rotation when the stage begins."""
 
 
@@ -101,9 +99,9 @@ class Change(Stored):
     """The record's template before the change."""
     previous: Template | None = None
     """The outdated machines' template, which a stop rolls back to. Cleared once they are replaced."""
-    ignores_nodes: bool = Field(default=False, exclude_if=lambda ignores: not ignores)
+    ignores_nodes: bool = False
     """True after `--ignore-preflight nodes`: a Node is drained even if pods can run on no other."""
-    reverts_proxy: bool = Field(default=False, exclude_if=lambda reverts: not reverts)
+    reverts_proxy: bool = False
     """True if the change was stopped in SwitchProxyMode, so that its clean-up stage rolls the Nodes back."""
 
     @property

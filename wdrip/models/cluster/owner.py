@@ -3,7 +3,7 @@
 from datetime import datetime
 from typing import Self
 
-from pydantic import AwareDatetime, ConfigDict, Field
+from pydantic import AwareDatetime, ConfigDict
 
 from wdrip.models.base.stored import Stored
 
@@ -11,7 +11,7 @@ from wdrip.models.base.stored import Stored
 class Installation(str):
     """A Temporal namespace: its address as text, e.g. `default at 127.0.0.1:7233 on host-1`, and its id.
 
-    The id is not part of the text, because older versions compare the text with their own.
+    The id is not part of the text, which users see, and which is compared with owners that have no id.
     """
 
     __slots__ = ("namespace_id",)
@@ -37,7 +37,7 @@ class Owner(Stored):
     epoch: int
     installation: str
     """The Temporal namespace of the workflow, e.g. `default at 127.0.0.1:7233 on host-1`."""
-    namespace_id: str = Field("", exclude_if=lambda value: not value)
+    namespace_id: str = ""
     """Temporal's id of that namespace; empty in documents of earlier versions."""
     run: str
     """Id of the first run of the workflow. Later runs continue it and own the cluster as well."""

@@ -1,12 +1,12 @@
 """A cluster's record: its entry in the bucket's index."""
 
 from datetime import datetime
-from typing import Annotated, Any
+from typing import Annotated
 
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field, WrapSerializer, model_validator
 
 from wdrip import names
-from wdrip.models.base.stored import Stored, StoredEnum
+from wdrip.models.base.stored import STORAGE_FORMAT, Stored, StoredEnum
 from wdrip.models.base.text import Text
 from wdrip.models.change_state.change import Change, StageKind
 from wdrip.models.change_state.proxy_switch import ProxySwitch
@@ -16,9 +16,9 @@ from wdrip.models.change_state.way_back import WayBack
 from wdrip.models.cluster.reference import ClusterRef
 from wdrip.models.cluster.revision import Revision
 from wdrip.models.cluster.settings import SETTING_FIELDS
-from wdrip.models.config.backup_policy import with_default_tiers
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.network import Network
+from wdrip.models.migrations.record import migrate_record
 from wdrip.models.package import PackageEntry
 from wdrip.models.reconcile.pause import Pause
 
@@ -66,7 +66,7 @@ class MachineRecord(Stored):
     private_ip: str
     zone_id: str
     role: str
-    data_disks: int = Field(default=0, exclude_if=lambda count: not count)
+    data_disks: int = 0
     """The number of data disks with which it was launched."""
 
     @property
@@ -146,7 +146,7 @@ class ClusterRecord(Stored):
     """Package names of the optional add-ons. Every machine gets their images."""
     stack_id: str = ""
     vpc_id: str = ""
-    security_group_id: str = Field(default="", exclude_if=lambda group: not group)
+    security_group_id: str = ""
     """Set only in an existing VPC, where it distinguishes the cluster's machines from others."""
     endpoints: Endpoints = Field(default_factory=Endpoints)
     machines: list[MachineRecord] = Field(default_factory=list)
@@ -154,30 +154,26 @@ class ClusterRecord(Stored):
     updated: datetime
     notes: Notes = Field(default_factory=list)
     """E.g. that the nearest available version is used instead of the requested one."""
-    pause: Pause | None = Field(default=None, exclude_if=lambda pause: pause is None)
+    pause: Pause | None = None
     """None unless the cluster is paused."""
-    change: Change | None = Field(default=None, exclude_if=lambda change: change is None)
+    change: Change | None = None
     """The running change, or the last one."""
-    worker_software: PackageEntry | None = Field(default=None, exclude_if=lambda entry: entry is None)
+    worker_software: PackageEntry | None = None
     """The package of new worker nodes while they are behind the masters."""
-    transition: Transition | None = Field(default=None, exclude_if=lambda transition: transition is None)
-    untagged: UntaggedSpecs | None = Field(default=None, exclude_if=lambda specs: specs is None)
+    transition: Transition | None = None
+    untagged: UntaggedSpecs | None = None
     """The digests assumed for untagged machines. None until the first change: they are up to date."""
-    first_zones: list[str] = Field(default_factory=list, exclude_if=lambda zones: not zones)
+    first_zones: list[str] = Field(default_factory=list)
     """The zones with which the stack was created. Empty until the first change."""
-    way_back: WayBack | None = Field(default=None, exclude_if=lambda rollback: rollback is None)
+    way_back: WayBack | None = None
     """What a rollback of the last upgrade needs."""
-    proxy_switch: ProxySwitch | None = Field(default=None, exclude_if=lambda switch: switch is None)
+    proxy_switch: ProxySwitch | None = None
     """None until the first change of `network.mode`."""
-    rotation: Rotation | None = Field(default=None, exclude_if=lambda rotation: rotation is None)
+    rotation: Rotation | None = None
     """None until the CAs and keys are rotated for the first time."""
-    format: int = 2
-    """Missing in the records of wdrip 0.6.0 and earlier, which are migrated when they are read."""
+    format: int = STORAGE_FORMAT
 
-    @model_validator(mode="before")
-    @classmethod
-    def _migrate(cls, stored: Any) -> Any:
-        return with_default_tiers(stored) if isinstance(stored, dict) and "format" not in stored else stored
+    _migrate = model_validator(mode="before")(migrate_record)
 
     @property
     def stage_kind(self) -> StageKind | None:
@@ -319,9 +315,6 @@ class NewerRecord(BaseModel):
 class InfrastructureOutputs(BaseModel):
     """Outputs of the cluster's ROS stack, for later steps."""
 
-    # The histories of running workflows contain a field that was removed.
-    model_config = ConfigDict(extra="ignore")
-
     stack_id: str
     vpc_id: str
     vswitch_ids: dict[str, str]
@@ -331,4 +324,4 @@ class InfrastructureOutputs(BaseModel):
     private_endpoint: str
     master_role: str
     worker_role: str
-    deployment_set_id: str = Field(default="", exclude_if=lambda set_id: not set_id)
+    deployment_set_id: str = ""

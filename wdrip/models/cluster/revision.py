@@ -2,7 +2,7 @@
 
 from datetime import datetime
 
-from pydantic import AwareDatetime, ConfigDict, Field
+from pydantic import AwareDatetime, ConfigDict
 
 from wdrip.models.base.stored import Stored
 
@@ -22,7 +22,7 @@ class Revision(Stored):
     """0 until the first write after the name was claimed, and in the records of 0.6.0 and earlier."""
     at: AwareDatetime | None = None
     """When the workflow began the write. It is only compared for equality, so no clock has to be right."""
-    unconfirmed: tuple[AwareDatetime, ...] = Field((), exclude_if=lambda writes: not writes)
+    unconfirmed: tuple[AwareDatetime, ...] = ()
     """Only in the workflow's copy: `at` of its latest writes, which may or may not be in the bucket."""
 
     @property

@@ -4,6 +4,7 @@ from typing import Annotated
 
 from pydantic import AwareDatetime, BaseModel, BeforeValidator, ConfigDict, Field, PlainSerializer
 
+from wdrip.models.base.defaults import dump_named
 from wdrip.models.base.parsing import validate_as_user_input
 from wdrip.models.base.text import Text
 from wdrip.models.cluster.reference import ClusterRef
@@ -13,9 +14,7 @@ from wdrip.models.config.maintenance import MAX_WINDOWS, MaintenanceWindow
 
 _Window = Annotated[MaintenanceWindow, BeforeValidator(validate_as_user_input(MaintenanceWindow))]
 _Policy = Annotated[
-    BackupPolicy,
-    BeforeValidator(validate_as_user_input(BackupPolicy)),
-    PlainSerializer(BackupPolicy.dump_named),
+    BackupPolicy, BeforeValidator(validate_as_user_input(BackupPolicy)), PlainSerializer(dump_named)
 ]
 
 
@@ -28,9 +27,7 @@ class Settings(BaseModel):
     """Changes only the keys that it names."""
     deletion_protection: bool | None = None
     certificates_after: AwareDatetime | None = None
-    maintenance_windows: list[_Window] | None = Field(
-        default=None, max_length=MAX_WINDOWS, exclude_if=lambda windows: windows is None
-    )
+    maintenance_windows: list[_Window] | None = Field(default=None, max_length=MAX_WINDOWS)
     """Replaces all windows; an empty list removes them."""
 
     def apply_to(self, config: ClusterConfig) -> ClusterConfig:

@@ -54,6 +54,7 @@ class ApiEndpoint(StoredDocument):
         alias="allowedSources",
         description=f"Up to {MAX_SOURCES} IPv4 addresses or ranges that may connect to port 6443, besides "
         "`iaas.vpccidr`. It must include every Temporal worker. Default: all.",
+        # A dump must be valid input, and `_reject_null` refuses null.
         exclude_if=lambda sources: sources is None,
     )
 

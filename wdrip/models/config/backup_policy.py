@@ -1,7 +1,7 @@
 """When a cluster is backed up, and which backups are retained."""
 
 from datetime import timedelta
-from typing import Annotated, Any, Self
+from typing import Annotated, Self
 
 from pydantic import (
     AfterValidator,
@@ -34,20 +34,6 @@ class BackupTiers(StoredDocument):
     weekly: Annotated[StrictInt, Field(ge=0)] = Field(
         0, description="Retain the last backup of each ISO week, for this many weeks."
     )
-
-
-def with_default_tiers(record: dict[str, Any]) -> dict[str, Any]:
-    """Return a stored cluster record of wdrip 0.6.0 or earlier without the tiers that are 0.
-
-    Those versions stored 0 for every tier that the user had not set, so these tiers get today's defaults.
-    """
-    config = record.get("config")
-    policy = config.get("backup") if isinstance(config, dict) else None
-    if not (isinstance(config, dict) and isinstance(policy, dict) and isinstance(policy.get("tiers"), dict)):
-        return record
-    known = BackupTiers.model_fields
-    tiers = {name: count for name, count in policy["tiers"].items() if count != 0 or name not in known}
-    return {**record, "config": {**config, "backup": {**policy, "tiers": tiers}}}
 
 
 class CopyTarget(StoredDocument):
@@ -103,7 +89,6 @@ class BackupPolicy(StoredDocument):
         alias="fullDrillEverySeconds",
         description="Seconds between two full drills, at least 3600. Each runs a recovery of the newest "
         "backup on a machine that it buys for a few minutes. By default there are none.",
-        exclude_if=lambda seconds: seconds is None,
     )
     encrypt: Annotated[bool, Strict()] = Field(
         True,
@@ -114,20 +99,16 @@ class BackupPolicy(StoredDocument):
         None,
         alias="copyTo",
         description="Copy each backup into a second bucket.",
-        # Omitted when unset: versions that do not know the key would retain more backups.
-        exclude_if=lambda target: target is None,
     )
     continuous: Annotated[bool, Strict()] | None = Field(
         None,
         description="Record etcd's changes between snapshots, for point-in-time recovery. A new cluster "
         "has it by default.",
-        exclude_if=lambda continuous: continuous is None,
     )
     recovery_window_seconds: _Seconds | None = Field(
         None,
         alias="recoveryWindowSeconds",
         description="How far back point-in-time recovery reaches, from an hour to 7 days; by default a day.",
-        exclude_if=lambda seconds: seconds is None,
     )
 
     @model_validator(mode="after")
@@ -164,13 +145,6 @@ class BackupPolicy(StoredDocument):
             remedy = "write 3600 to 604800; `tiers` retains snapshots for longer"
             raise field_error("is not between an hour and 7 days", remedy, "recoveryWindowSeconds")
         return self
-
-    def dump_named(self) -> dict[str, Any]:
-        """Return as JSON the keys that the user has named, including those that are set to null."""
-        fields = type(self).model_fields
-        named = self.model_fields_set & fields.keys()
-        nulls = {fields[name].alias or name: None for name in sorted(named) if getattr(self, name) is None}
-        return self.model_dump(mode="json", exclude_unset=True) | nulls
 
     def updated_with(self, written: "BackupPolicy") -> "BackupPolicy":
         """Return this policy with the values that `written` names.

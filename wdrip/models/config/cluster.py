@@ -1,10 +1,11 @@
 """The cluster configuration that a user passes to `wdrip create` and `wdrip apply`."""
 
-from typing import Annotated, Self
+from typing import Annotated, Any, Self
 
 from pydantic import AfterValidator, AwareDatetime, Field, Strict, model_validator
 
 from wdrip.models.base import cidrs, patterns
+from wdrip.models.base.defaults import find_defaults
 from wdrip.models.base.files.shapes import Verbatim
 from wdrip.models.base.parsing import OneOf, StoredDocument, field_error, read_yaml
 from wdrip.models.config import spellings
@@ -21,6 +22,14 @@ from wdrip.models.config.software import Etcd, Kubernetes, Runtime
 
 MASTERS_EXPECTED = 7
 """The largest recommended number of masters; the pod range must have room for them."""
+
+SHOWN_IF_SET = {
+    *("etcd_disk", "vpc", "deployment_set", "metadata_tokens", "key_pair_name", "security_group_ids"),
+    *("resource_group_id", "tags", "performance_level", "encrypted", "kms_key_id", "api_endpoint"),
+    *("reserve_resources", "encrypt_secrets", "registries", "node_setup", "all", "named", "revision"),
+    *("full_drill_every_seconds", "copy_to", "continuous", "recovery_window_seconds", "maintenance_windows"),
+}
+"""The fields that users do not see while they have their defaults."""
 
 
 class ClusterConfig(StoredDocument):
@@ -59,14 +68,8 @@ class ClusterConfig(StoredDocument):
         "A name may begin with `*.`.",
     )
     network: Network
-    api_endpoint: ApiEndpoint = Field(
-        default_factory=ApiEndpoint,
-        alias="apiEndpoint",
-        exclude_if=lambda endpoint: endpoint == ApiEndpoint(),
-    )
-    node_setup: Annotated[NodeSetup, Verbatim()] = Field(
-        default_factory=NodeSetup, alias="nodeSetup", exclude_if=lambda setup: setup == NodeSetup()
-    )
+    api_endpoint: ApiEndpoint = Field(default_factory=ApiEndpoint, alias="apiEndpoint")
+    node_setup: Annotated[NodeSetup, Verbatim()] = Field(default_factory=NodeSetup, alias="nodeSetup")
     addons: Addons = Field(default_factory=Addons)
     backup: BackupPolicy = Field(default_factory=BackupPolicy)
     deletion_protection: Annotated[bool, Strict()] = Field(
@@ -86,7 +89,6 @@ class ClusterConfig(StoredDocument):
         alias="maintenanceWindows",
         max_length=MAX_WINDOWS,
         description="When non-urgent work may begin; by default at any time. Healing never waits.",
-        exclude_if=lambda windows: not windows,
     )
 
     @classmethod
@@ -96,6 +98,10 @@ class ClusterConfig(StoredDocument):
         Raises InvalidInput with the YAML path of the field, the problem and the remedy, never with the token.
         """
         return read_yaml(cls, text, "configuration file")
+
+    def dump_for_users(self) -> dict[str, Any]:
+        """Return the JSON for `wdrip get -o config` and for plans. The stored form has more keys."""
+        return self.model_dump(mode="json", exclude=find_defaults(self, SHOWN_IF_SET))
 
     def token(self) -> str | None:
         """Return the configured kubeadm token in plain text; None if there is none."""

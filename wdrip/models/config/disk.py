@@ -9,7 +9,7 @@ from wdrip.errors import InvalidInput
 from wdrip.models.base import patterns
 from wdrip.models.base.files.shapes import Suspicious
 from wdrip.models.base.parsing import OneOf, StoredDocument, field_error
-from wdrip.models.config.fields import is_unset, must_match
+from wdrip.models.config.fields import must_match
 from wdrip.models.config.spellings import DISK_SIZE, normalize_disk_size
 
 DISK_TYPES = (
@@ -26,6 +26,7 @@ DISK_TYPES = (
 PERFORMANCE_LEVELS = {"PL0": 1, "PL1": 20, "PL2": 461, "PL3": 1261}
 """The smallest ESSD of each performance level, in GiB."""
 
+_SIZE = r"[1-9]\d{0,8}(G|GB|GiB)?"
 
 _KmsKey = Annotated[
     str, must_match(patterns.KMS_KEY, "is not the id of a KMS key", "write the id, not an alias or an ARN")
@@ -39,14 +40,13 @@ def find_retired_disk_type(category: str) -> tuple[str, str] | None:
     return f"ECS does not offer new disks of the category {category}", "choose a category such as cloud_essd"
 
 
-def is_stored_spelling(size: object) -> bool:
-    """True if every version of wdrip can read this size."""
-    return isinstance(size, str) and re.fullmatch(patterns.STORED_DISK_SIZE, size) is not None
-
-
 def _parse_size(size: object) -> object:
-    """Normalize a size unless every version can read it, so that stored documents do not change."""
-    return size if size is None or is_stored_spelling(size) else normalize_disk_size(str(size))
+    """Rewrite a size with the unit `G`. `GB` and `GiB` stay, because the digest of a pool's spec has them."""
+    return (
+        size
+        if size is None or (isinstance(size, str) and re.fullmatch(_SIZE, size))
+        else normalize_disk_size(str(size))
+    )
 
 
 class Disk(StoredDocument):
@@ -54,7 +54,7 @@ class Disk(StoredDocument):
 
     size: Annotated[
         str,
-        must_match(patterns.STORED_DISK_SIZE, "is not a size in GiB", "write one such as 40G"),
+        must_match(_SIZE, "is not a size in GiB", "write one such as 40G"),
         BeforeValidator(_parse_size),
         DISK_SIZE,
     ] = Field(description="Size, e.g. `40G`, `40Gi`, `40` or `1Ti`; 20G to 2048G.")
@@ -65,16 +65,12 @@ class Disk(StoredDocument):
         default=None,
         alias="performanceLevel",
         description="Performance level of a `cloud_essd` disk. ECS defaults to `PL1`.",
-        exclude_if=is_unset,
     )
-    encrypted: Annotated[bool, Strict()] = Field(
-        default=False, description="Encrypt the disk.", exclude_if=is_unset
-    )
+    encrypted: Annotated[bool, Strict()] = Field(default=False, description="Encrypt the disk.")
     kms_key_id: _KmsKey | None = Field(
         default=None,
         alias="kmsKeyId",
         description="KMS key of an encrypted disk. ECS defaults to the account's service key.",
-        exclude_if=is_unset,
     )
 
     @field_validator("size")

@@ -16,7 +16,3 @@ def must_match(pattern: str, problem: str, remedy: str) -> AfterValidator:
         return value
 
     return AfterValidator(check)
-
-
-def is_unset(value: object) -> bool:
-    return not value

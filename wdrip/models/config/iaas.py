@@ -10,7 +10,7 @@ from wdrip.models.base.parsing import OneOf, StoredDocument, field_error
 from wdrip.models.config import spellings
 from wdrip.models.config.disk import Disk
 from wdrip.models.config.existing_vpc import ExistingVpc
-from wdrip.models.config.fields import is_unset, must_match
+from wdrip.models.config.fields import must_match
 from wdrip.models.config.network import Cidr
 from wdrip.models.config.tags import MAX_CLUSTER_TAGS, find_cluster_tag_problem
 
@@ -69,7 +69,6 @@ class Iaas(StoredDocument):
         default=None,
         alias="etcdDisk",
         description="A separate disk for etcd on every master.",
-        exclude_if=is_unset,
     )
     region: _Region = Field(description="Region id, e.g. `cn-hangzhou`.")
     zoneid: _Zone = Field(description="Zone of the first master, e.g. `cn-hangzhou-k`.")
@@ -86,43 +85,37 @@ class Iaas(StoredDocument):
         "may be a part of the VPC that contains the vSwitches. "
         "Its addresses can reach all the machines' ports.",
     )
-    vpc: ExistingVpc | None = Field(default=None, exclude_if=lambda vpc: vpc is None)
+    vpc: ExistingVpc | None = None
     deployment_set: Annotated[bool, Strict()] = Field(
         default=False,
         alias="deploymentSet",
         description="Put the masters into a deployment set, so that no two share a physical server.",
-        exclude_if=lambda wanted: not wanted,
     )
     metadata_tokens: Annotated[str, OneOf(("optional", "required"))] = Field(
         default="optional",
         alias="metadataTokens",
         description="`required`: the machines' metadata service answers only requests with a token.",
-        exclude_if=lambda tokens: tokens == "optional",
     )
     key_pair_name: _KeyPair | None = Field(
         default=None,
         alias="keyPairName",
         description="ECS key pair for SSH logins to the machines.",
-        exclude_if=is_unset,
     )
     security_group_ids: list[_SecurityGroup] = Field(
         default_factory=list,
         alias="securityGroupIds",
         max_length=MAX_SECURITY_GROUPS,
         description="Additional security groups of the machines: up to four basic groups of their VPC.",
-        exclude_if=is_unset,
     )
     resource_group_id: _ResourceGroup | None = Field(
         default=None,
         alias="resourceGroupId",
         description="Resource group of the stack, its resources and the machines.",
-        exclude_if=is_unset,
     )
     tags: dict[str, str] = Field(
         default_factory=dict,
         max_length=MAX_CLUSTER_TAGS,
         description="Up to ten tags for the stack, its resources, the machines and their disks.",
-        exclude_if=is_unset,
     )
 
     @property

@@ -8,20 +8,18 @@ from pathlib import Path
 from typing import Annotated, Self
 from zoneinfo import TZPATH, ZoneInfo
 
-from pydantic import Field, field_validator, model_validator
+from pydantic import AfterValidator, Field, field_validator, model_validator
 
 from wdrip.models.base.cron import Cron, NoMatchingDate, normalize_cron
 from wdrip.models.base.files.shapes import Suspicious
 from wdrip.models.base.parsing import StoredDocument, field_error
-from wdrip.models.base.times import format_duration, parse_duration
+from wdrip.models.base.times import parse_duration
 
 MAX_WINDOWS = 10
 MIN_DURATION = timedelta(minutes=30)
 """Reconcile passes of an idle cluster are five minutes apart, and each master needs its own step."""
 MAX_DURATION = timedelta(days=7)
 
-_STORED_DURATION = re.compile(r"(?:([0-9]{1,3})d)?(?:([0-9]{1,3})h)?(?:([0-9]{1,5})m)?")
-"""The durations that wdrip 0.4.0 can read."""
 _ZONE_NAME = re.compile(r"UTC|[A-Z][A-Za-z]{1,20}(?:/[A-Za-z0-9_+-]{1,30}){1,2}")
 """Excludes names such as `localtime`, whose meaning depends on the host."""
 _ZONE_LINKS = {
@@ -56,28 +54,13 @@ def find_reversed_offset(zone: str) -> tuple[str, str] | None:
 class MaintenanceWindow(StoredDocument):
     """A recurring time in which work that can wait may begin."""
 
-    schedule: str = Field(
+    schedule: Annotated[str, AfterValidator(normalize_cron)] = Field(
         description="When the window opens: five cron fields, e.g. `0 2 * * 6` for Saturdays at 02:00."
     )
     duration: str = Field("4h", description="How long it stays open, from `30m` to `7d`, e.g. `1h30m`.")
     time_zone: Annotated[str, Suspicious(find_reversed_offset)] = Field(
         "UTC", alias="timeZone", description="Time zone of the schedule, e.g. `Asia/Shanghai`."
     )
-
-    # A window is stored in a spelling that the previous version can read, so that a rollback stays possible.
-    @field_validator("schedule")
-    @classmethod
-    def _normalize_schedule(cls, text: str) -> str:
-        return normalize_cron(text)
-
-    @field_validator("duration")
-    @classmethod
-    def _normalize_duration(cls, text: str) -> str:
-        """Rewrite a duration such as `1.5h` to `1h30m`, which wdrip 0.4.0 can also read."""
-        try:
-            return text if _STORED_DURATION.fullmatch(text) else format_duration(parse_duration(text))
-        except ValueError:
-            return text  # `_validate` reports it.
 
     @field_validator("time_zone")
     @classmethod

@@ -46,7 +46,7 @@ def _require_text(value: object) -> object:
 
 
 def _normalize_mode(text: str) -> str:
-    """Rewrite `04755` and `0o644` with four digits, which earlier versions can read."""
+    """Rewrite `04755` and `0o644` with four digits, so that the spelling does not change the revision."""
     match = re.fullmatch("0o?([0-7]{3,4})", text)
     return match[1].zfill(4) if match else text
 
@@ -126,7 +126,6 @@ class Setup(StoredDocument):
     revision: str = Field(
         default="",
         max_length=64,
-        exclude_if=lambda revision: not revision,
         description="Instead of the other keys: a set-up that the cluster has, as `wdrip get NAME -o config` "
         "prints it.",
     )
@@ -174,13 +173,10 @@ class NodeSetup(StoredDocument):
     """Your own [files and commands](docs/reference/machines/node-setup.md) for new machines. They may hold
     secrets."""
 
-    all: Setup | None = Field(
-        default=None, exclude_if=lambda setup: setup is None, description="For every master and worker node."
-    )
+    all: Setup | None = Field(default=None, description="For every master and worker node.")
     named: dict[str, Setup] = Field(
         default_factory=dict,
         max_length=MAX_NAMES,
-        exclude_if=lambda named: not named,
         description="Set-ups by name, with the same keys as `all`. A NodePool selects one with `spec.setup`.",
     )
     timeout_seconds: Annotated[StrictInt, Field(ge=1, le=1800), BeforeValidator(duration_to_seconds)] = Field(

@@ -10,7 +10,7 @@ from wdrip.models.base.files.shapes import Ascii, Verbatim
 from wdrip.models.base.parsing import OneOf, StoredDocument, field_error
 from wdrip.models.config.audit_policy import AuditPolicy
 from wdrip.models.config.component_arguments import Component, Oidc
-from wdrip.models.config.fields import is_unset, must_match
+from wdrip.models.config.fields import must_match
 from wdrip.models.config.registries import Registries
 
 
@@ -52,7 +52,6 @@ class Kubernetes(StoredDocument):
         alias="reserveResources",
         description="[Reserve CPU and memory](docs/reference/machines/reserved-resources.md) for the system "
         "on every node, by the machine's size. Pods can request that much less.",
-        exclude_if=is_unset,
     )
     oidc: Oidc | None = None
     audit_policy: AuditPolicy | None = Field(
@@ -71,7 +70,6 @@ class Kubernetes(StoredDocument):
         alias="encryptSecrets",
         description="Encrypt Secrets in etcd (`secretbox`), with a key that is stored in the cluster's "
         "encrypted secrets and in those of each backup.",
-        exclude_if=lambda encrypt: not encrypt,
     )
 
     @property
@@ -116,5 +114,4 @@ class Runtime(StoredDocument):
     registries: Registries = Field(
         default_factory=list,
         description="Mirrors and CAs of image registries, for every machine.",
-        exclude_if=lambda registries: not registries,
     )

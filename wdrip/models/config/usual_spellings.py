@@ -18,9 +18,9 @@ def with_usual_spellings(config: ClusterConfig) -> ClusterConfig:
     document["iaas"]["zones"] = list(config.iaas.all_zones[1:])
     _sort(document, "sans")
     _sort(document["iaas"], "securityGroupIds")
-    _sort(document.get("apiEndpoint", {}), "allowedSources")
-    runtime.get("registries", []).sort(key=lambda registry: registry["host"])
-    for section in (*runtime.get("registries", ()), kubernetes["oidc"]):
+    _sort(document["apiEndpoint"], "allowedSources")
+    runtime["registries"].sort(key=lambda registry: registry["host"])
+    for section in (*runtime["registries"], kubernetes["oidc"]):
         if section and section["ca"]:
             section["ca"] = section["ca"].strip() + "\n"
     if policy := kubernetes["auditPolicy"]:

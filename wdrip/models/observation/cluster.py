@@ -237,8 +237,7 @@ class NodePoolState(WorkflowState):
     @property
     def spec_digest(self) -> str:
         """A digest of the spec without `desiredCapacity`. Deleting the pool changes it too."""
-        content = self.spec.model_dump_json(exclude={"infra": {"desired_capacity"}})
-        content += " deleted" if self.deleting else ""
+        content = self.spec.dump_for_digest() + (" deleted" if self.deleting else "")
         return hashlib.sha256(content.encode()).hexdigest()[:16]
 
 

@@ -176,18 +176,18 @@ def _find_path(field: str) -> str | None:
 def _list_values(config: ClusterConfig) -> dict[str, object]:
     """Return the configuration's normalized values by dotted path, for comparison."""
     config = with_usual_spellings(config)
-    document = config.model_dump(mode="json", by_alias=True)
+    document = config.dump_for_users()
     kubernetes = config.kubernetes
     for field, disk in config.iaas.disks_by_field.items():
         document["iaas"][field.removeprefix("iaas.")]["size"] = f"{disk.gigabytes}G"
-    # `model_dump` omits these fields at their defaults, but the plan should show their values.
+    # The plan shows these values even if they are the defaults.
     document["iaas"] |= {
         "deploymentSet": config.iaas.deployment_set,
         "metadataTokens": config.iaas.metadata_tokens,
     }
     document["backup"]["continuous"] = bool(config.backup.continuous)
-    document["nodeSetup"] = config.node_setup.model_dump(mode="json")
-    document["apiEndpoint"] = {"public": config.api_endpoint.public, **document.get("apiEndpoint", {})}
+    document.setdefault("nodeSetup", config.node_setup.model_dump())
+    document["apiEndpoint"] = config.api_endpoint.model_dump()
     document["kubernetes"] |= {
         "encryptSecrets": kubernetes.encrypt_secrets,
         "reserveResources": kubernetes.reserve_resources,

@@ -57,7 +57,7 @@ def restart_controllers(clients: Clients, task: StepCall) -> StepResult:
     def attempt_restart(instance_id: str) -> Attempt:
         """Run `restart`, and record in its attempt which components run without leader election."""
         attempt = run_attempt_on(task, instance_id, partial(restart, instance_id))
-        cause = attempt.known_cause.model_copy(update={"unelected": tuple(sorted(unelected))})
+        cause = attempt.cause.model_copy(update={"unelected": tuple(sorted(unelected))})
         return attempt.model_copy(update={"cause": cause})
 
     calls = [partial(attempt_restart, master) for master in masters]

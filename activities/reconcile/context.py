@@ -95,7 +95,7 @@ class CloudAccess:
             DOCUMENTS.write(bucket, names.cluster_key(record.name), text.encode(), cache_on_failure=False)
 
     def memory(self, cluster: ClusterKey) -> LoadedMemory:
-        return read_memory(self._clients, cluster)
+        return read_memory(self._clients, cluster, overwrites=True)
 
     def save_memory(self, cluster: ClusterKey, memory: StoredMemory) -> None:
         _raise_if_cancelled()

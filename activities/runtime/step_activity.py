@@ -135,7 +135,7 @@ def make_attempt(
         finished=clock.now(),
         outcome=outcome,
         detail=detail,
-        cause=Cause.from_error(detail).model_copy(update={"setup": in_setup}) if detail else None,
+        cause=Cause.from_error(detail).model_copy(update={"setup": in_setup}) if detail else Cause(),
         blocked_by=blocked_by,
         not_deletable=not_deletable,
         over_quota=over_quota,

@@ -1,14 +1,17 @@
 """Reads and writes a cluster's memory: what one reconcile pass stores in the bucket for the next."""
 
+import logging
 from dataclasses import dataclass
 
 from activities.store.records import DOCUMENTS
 from activities.support.clients import Clients
 from wdrip import names
-from wdrip.models.base.stored import is_json, read_stored
+from wdrip.models.base.stored import NotUnderstoodError, is_json, read_stored
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord
 from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.stored_memory import StoredMemory
+
+_log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True)
@@ -25,17 +28,24 @@ class LoadedMemory:
         return self.document.memory if self.document else Memory()
 
 
-def read_memory(clients: Clients, cluster: ClusterKey) -> LoadedMemory:
-    """Read the cluster's memory. A damaged document, or another cluster's, counts as none.
+def read_memory(clients: Clients, cluster: ClusterKey, *, overwrites: bool = False) -> LoadedMemory:
+    """Read the cluster's memory. A truncated document, or another cluster's, counts as none.
+
+    overwrites: the caller writes a new memory, so any unreadable one counts as none and stops no healing.
 
     Raises TemporaryError if the bucket is unreachable, and PermanentError if the document is not understood.
     """
     key = names.memory_key(cluster.name)
     raw = DOCUMENTS.read(clients.bucket(cluster.provider), key)
-    if raw.content is None or not is_json(raw.content):
-        # A truncated document is discarded. A newer version's is valid JSON, and raises below.
+    if raw.content is None:
         return LoadedMemory(None, raw.stored, raw.fresh)
-    document = read_stored(StoredMemory, raw.content, key)
+    try:
+        document = read_stored(StoredMemory, raw.content, key)
+    except NotUnderstoodError as error:
+        if is_json(raw.content) and not overwrites:
+            raise
+        _log.warning("%s; it is discarded", error)
+        return LoadedMemory(None, raw.stored, raw.fresh)
     return LoadedMemory(document if document.cluster_uid == cluster.uid else None, raw.stored, raw.fresh)
 
 

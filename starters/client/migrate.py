@@ -8,9 +8,9 @@ import asyncio
 import json
 from collections.abc import Iterable
 from datetime import UTC, datetime
-from typing import Any
+from typing import Annotated, Any
 
-from pydantic import BaseModel, Field
+from pydantic import BaseModel, BeforeValidator, Field
 from temporalio.api.common.v1 import Payloads
 from temporalio.api.history.v1 import HistoryEvent
 from temporalio.client import Client, WorkflowExecutionStatus
@@ -29,6 +29,9 @@ from wdrip.models.cluster.progress import Progress
 from wdrip.models.cluster.record import ClusterRecord, Phase
 from wdrip.models.cluster.reference import ClusterRef
 from wdrip.models.cluster.requests import DeleteRequest, ScaleRequest
+from wdrip.models.events.event import Event
+from wdrip.models.events.stream import EventStream
+from wdrip.models.migrations.memory import migrate_memory
 from wdrip.models.reconcile.memory import Memory, Outcome, latest_attempts
 from workflows.cluster.state import MAX_ATTEMPTS, ClusterState, MachinesToRetire, ReconcileState
 
@@ -154,7 +157,7 @@ def read_legacy_state(events: Iterable[HistoryEvent], now: datetime) -> ClusterS
 class _LegacyLoopState(BaseModel):
     """The fields of 0.2.0's `ClusterState.keeping` that this version uses."""
 
-    memory: Memory = Memory()
+    memory: Annotated[Memory, BeforeValidator(migrate_memory)] = Memory()
     scale: ScaleRequest | None = None
     operations: list[Operation] = Field(default_factory=list)
 
@@ -210,7 +213,7 @@ class _History:
             self._record = ClusterRecord.model_validate(_read_json(payloads))
         elif activity == "observe":
             self._record = ClusterRecord.model_validate(_read_field(payloads, "record"))
-            self._memory = Memory.model_validate(_read_field(payloads, "memory"))
+            self._memory = Memory.model_validate(migrate_memory(_read_field(payloads, "memory")))
         elif activity == "set_replicas":
             self._scale_being_written = self._scale
 
@@ -247,12 +250,16 @@ class _History:
             operations=self._operations,
         )
         state.remember(migration)
+        events = EventStream()
+        for operation in state.operations:
+            events.add(Event.of_operation(operation), report=False, notify=False)
         return ClusterState(
             cluster=self._initial.cluster,
             record=self._record,
             progress=Progress(operation="delete" if self._delete else "keep", phase=phase),
             delete=self._delete,
             reconcile=state,
+            events=events,
             recovered_by_itself=self._recovered_at,
             retiring=self._retiring,
         ).trimmed()

@@ -94,6 +94,7 @@ def test_a_stored_document_opens_whole_and_is_written_back_whole(release, kind):
     model = current.MODELS[kind].model_validate_json(json.dumps(stored))
 
     if kind == "state":
+        assert stored.pop("format") < model.format
         # A copy of the record has become its key.
         assert model.unwritten.cluster.uid == stored["unwritten"].pop("record")["uid"]
     # Temporal's converter always uses aliases. The bucket's writers leave that to the model.

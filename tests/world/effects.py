@@ -18,6 +18,7 @@ from wdrip.models.change.transitions import record_for_action
 from wdrip.models.change_state.change import StageKind
 from wdrip.models.cluster.digests import master_digest, tag_with_new_disk, untagged_specs, worker_tag
 from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.reconcile.cause import Cause
 from wdrip.models.reconcile.decision import Act, Launch
 from wdrip.models.reconcile.memory import Attempt, Outcome, pool_group
 from wdrip.models.reconcile.step_kind import StepKind
@@ -41,6 +42,7 @@ def attempts_of(act: Act, failures: Failures, started: datetime, finished: datet
             finished=finished,
             outcome=Outcome.FAILED if failure else Outcome.DONE,
             detail=failure,
+            cause=Cause.from_error(failure) if failure else Cause(),
             rollout=any(launch.rollout for launch in target.launches),
             vacated=is_rollout_removal and not failure and not replacements.get(subject),
         )

@@ -57,10 +57,6 @@ class EventPublisher:
     def start(self) -> None:
         """Start publishing in the background, beginning with what the previous run left queued."""
         stream = self._stream
-        if not stream.count:
-            # Copy to the history the operations that an earlier version kept only in the workflow.
-            stream.unstored = [Event.of_operation(done) for done in self._state.reconcile.operations]
-            stream.count = len(stream.unstored)
         self._due = workflow.now() if stream.unstored or stream.unsent else None
         self._task = asyncio.create_task(self._run())
 

@@ -6,33 +6,22 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from enum import StrEnum
 from itertools import accumulate
-from typing import Annotated, Any, Self
+from typing import Annotated, Any
 
-from pydantic import (
-    AfterValidator,
-    AwareDatetime,
-    BaseModel,
-    BeforeValidator,
-    ConfigDict,
-    Field,
-    ModelWrapValidatorHandler,
-    ValidationError,
-    ValidatorFunctionWrapHandler,
-    WrapValidator,
-    model_validator,
-)
+from pydantic import AfterValidator, AwareDatetime, BaseModel, ConfigDict, Field, model_validator
 from temporalio.exceptions import ApplicationError
 
 from activities.reconcile.tasks import Forget, ObservationSummary, Pass, PassTask
 from activities.tasks import SizesTask, UnfinishedStages
 from wdrip.models.api.conditions import Reason
 from wdrip.models.backup.health import BackupHealth
-from wdrip.models.base.workflow_state import read_workflow_state
+from wdrip.models.base.stored import STORAGE_FORMAT
 from wdrip.models.cluster.operation import MAX_OPERATIONS, Operation
 from wdrip.models.cluster.progress import Progress
 from wdrip.models.cluster.record import ClusterRecord, Phase
 from wdrip.models.cluster.requests import CreateRequest, DeleteRequest, ScaleRequest
 from wdrip.models.events.stream import EventStream
+from wdrip.models.migrations.state import migrate_state
 from wdrip.models.observation.addon import AddonHealth
 from wdrip.models.reconcile.decision import Act, Wait
 from wdrip.models.reconcile.local_data import Mount
@@ -45,15 +34,6 @@ RECONCILE, RECOVER = "keep", "recover"
 
 MAX_STATE_BYTES = 200_000
 """The size limit of the state as JSON at continue-as-new: a tenth of Temporal's limit for a payload."""
-
-STATE_FORMAT = 2
-"""wdrip 0.2.0 and earlier wrote no `ClusterState.format`: see `starters.client.migrate`."""
-
-_DISPENSABLE = (("reconcile",), ("progress",), ("events",))
-"""A run that cannot read something below these paths starts without it; the next pass observes it again."""
-_REQUIRED = (("reconcile", "scale"), ("reconcile", "forget"), ("progress", "phase"))
-"""The exceptions to `_DISPENSABLE`, which no pass can observe again."""
-_LISTS = ("attempts", "operations", "unreported", "steps", "unstored", "unsent")
 
 MAX_ATTEMPTS = 50
 """How many attempts the state holds in each of three groups: growing pools, all other steps, and attempts
@@ -69,27 +49,6 @@ def _drop_workers(record: ClusterRecord | None) -> ClusterRecord | None:
     return record.without_workers if record else None
 
 
-def _drop_unknown_offer(offer: Any, validate: ValidatorFunctionWrapHandler) -> Offer | None:
-    """Drop an offer with a part that this version does not know, e.g. a stage, so that it is planned again.
-    Without that part, it would not do what the user saw. Raises ValidationError if the offer is approved."""
-    try:
-        parsed: Offer | None = validate(offer)
-    except ValidationError:
-        if isinstance(offer, dict) and offer.get("approved_by"):
-            raise
-        return None
-    return parsed
-
-
-def _replace_record_with_key(sizes: Any) -> Any:
-    """Convert a `SizesTask` of 0.3.0, which had the cluster's record instead of its key."""
-    if not isinstance(sizes, dict) or "record" not in sizes:
-        return sizes
-    record = sizes["record"]
-    key = {name: record[name] for name in ("name", "uid", "provider")} | {"epoch": record.get("epoch", 1)}
-    return {"cluster": key} | {name: value for name, value in sizes.items() if name != "record"}
-
-
 class ReconcileState(BaseModel):
     """What the reconcile loop needs between passes. Anything that grows with the cluster is in the bucket."""
 
@@ -102,7 +61,7 @@ class ReconcileState(BaseModel):
     memory_version: int = 0
     """The highest known version of the memory in the bucket; 0 if there is none."""
     seed: Memory | None = None
-    """The memory from a version that stored it in the workflow, until a pass has written it to the bucket."""
+    """The memory that `wdrip migrate` took from 0.2.0, until a pass has written it to the bucket."""
     forget: Forget = Forget.NOTHING
     """The part of the bucket's memory that a recovery made obsolete, until a pass has rewritten it."""
     looked: ObservationSummary | None = None
@@ -214,13 +173,14 @@ class ClusterState(BaseModel):
 
     model_config = ConfigDict(extra="ignore")
 
-    @model_validator(mode="wrap")
+    @model_validator(mode="before")
     @classmethod
-    def _read_any_version(cls, document: Any, validate: ModelWrapValidatorHandler[Self]) -> Self:
-        return read_workflow_state(document, validate, memory=_DISPENSABLE, needed=_REQUIRED, notes=_LISTS)
+    def _migrate(cls, stored: Any) -> Any:
+        return migrate_state(stored)
 
     cluster: str
-    format: int = STATE_FORMAT
+    format: int = STORAGE_FORMAT
+    """wdrip 0.2.0 wrote none: see `starters.client.migrate`."""
     record: Annotated[ClusterRecord | None, AfterValidator(_drop_workers)] = None
     """Without the worker nodes, which only the index lists."""
     record_unsaved: bool = False
@@ -234,7 +194,7 @@ class ClusterState(BaseModel):
     """An accepted delete, queued or running."""
     reconcile: ReconcileState = Field(default_factory=ReconcileState)
     events: EventStream = Field(default_factory=EventStream)
-    offer: Annotated[Offer | None, WrapValidator(_drop_unknown_offer)] = None
+    offer: Offer | None = None
     """A recovery that is waiting for approval or, once approved, is queued."""
     lost_since: AwareDatetime | None = None
     """When an observation first found the quorum permanently lost."""
@@ -249,7 +209,7 @@ class ClusterState(BaseModel):
     """Set from when the workflow finds itself behind the bucket until it has adopted the cluster again."""
     caught_up: AwareDatetime | None = None
     """When it last did so."""
-    unwritten: Annotated[SizesTask | None, BeforeValidator(_replace_record_with_key)] = None
+    unwritten: SizesTask | None = None
     """Sizes that a recovery must still write. Until then, nothing acts on the restored objects."""
 
     def begin(self, operation: str, phase: Phase | None = None) -> None:

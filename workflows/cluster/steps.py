@@ -192,7 +192,7 @@ def make_failed_attempts(
 def _make_attempts(
     step: Act, started: datetime, finished: datetime, outcome: Outcome, detail: str = ""
 ) -> tuple[Attempt, ...]:
-    cause = Cause.from_error(detail) if detail else None
+    cause = Cause.from_error(detail) if detail else Cause()
     return tuple(
         Attempt(
             subject=subject,

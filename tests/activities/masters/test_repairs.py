@@ -46,7 +46,7 @@ def test_component_without_leader_election_is_reported_and_not_restarted(
     result = run(steps.restart_controllers, task(record, StepKind.RESTART_CONTROLLERS, instance_ids=BOTH))
     sent = scripts(cloud, "restart-controllers")
     assert ["WDRIP_PROGRAMS=kube-scheduler\n" in script for script in sent.values()] == [True, True]
-    assert all("kube-controller-manager" in attempt.known_cause.unelected for attempt in result.attempts)
+    assert all("kube-controller-manager" in attempt.cause.unelected for attempt in result.attempts)
 
 
 @pytest.mark.parametrize(("missing", "damaged"), [("kubeadm-config", "kubeadm-config"), ("permission", "''")])

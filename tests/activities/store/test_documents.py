@@ -4,6 +4,7 @@ from datetime import timedelta
 
 import pytest
 
+from activities.reconcile.context import CloudAccess
 from activities.store.memory import read_memory
 from activities.store.records import Document, Documents, read_record
 from tests.world.cloud import MemoryBucket, MemoryCloud
@@ -126,7 +127,7 @@ def test_cache_evicts_the_oldest_document(bucket: FlakyBucket, monkeypatch: pyte
 
 
 @pytest.mark.parametrize("damaged", [b"", b'{"cluster_uid": "uid-1", "ver'])
-def test_damaged_memory_is_discarded_and_a_newer_versions_raises(
+def test_truncated_memory_is_discarded_and_other_unreadable_memory_only_by_a_pass(
     cloud: MemoryCloud, record: ClusterRecord, damaged: bytes
 ) -> None:
     key = names.memory_key(record.name)
@@ -135,6 +136,7 @@ def test_damaged_memory_is_discarded_and_a_newer_versions_raises(
     cloud.oss.objects[key] = b'{"in": "a form of its own"}'
     with pytest.raises(NotUnderstoodError, match=key):
         read_memory(cloud.clients(), record.key)
+    assert CloudAccess(cloud.clients()).memory(record.key).document is None
 
 
 def test_record_older_than_the_key_counts_as_gone(cloud: MemoryCloud, record: ClusterRecord) -> None:

@@ -11,7 +11,7 @@ from wdrip.models.base.text import Text
 from wdrip.models.base.workflow_state import WorkflowState
 from wdrip.models.cluster.record import ClusterKey
 from wdrip.models.events.alerts import Alerts
-from wdrip.models.events.event import PREEMPTED, Event
+from wdrip.models.events.event import Event
 
 MAX_UNSTORED_BYTES = 100_000
 """The limit of the events that are queued while the bucket is unreachable: about 400."""
@@ -88,21 +88,19 @@ class EventStream(BaseModel):
     errors: tuple[Text, ...] = ()
     """What failed in the last attempt, for the Web UI."""
 
-    def add(self, event: Event, *, report: bool = True, notify: bool | None = None) -> list[Event]:
+    def add(self, event: Event, *, report: bool = True, notify: bool = True) -> list[Event]:
         """Queue the event for the bucket (`unstored`), Kubernetes (`unreported`) and receivers (`unsent`).
 
         Returns the events dropped from `unstored`, and those dropped from `unsent` unless they are good news.
 
         report: False to create no Kubernetes Event, because the step's attempts already create one.
-        notify: whether to notify the receivers. None notifies them unless the event's step was preempted.
+        notify: whether to notify the receivers.
         """
         self.count += 1
         if not event.reminder:
             self.unstored.append(event)
             if report:
                 self.unreported = [*self.unreported, event][-MAX_UNREPORTED:]
-        if notify is None:
-            notify = not event.detail.startswith(PREEMPTED)  # As version 0.4.0 did.
         if notify:
             self.unsent.append(Notice(number=self.count, event=event))
         dropped_notices = _trim(self.unsent, MAX_UNSENT_BYTES, self._rank_notice)

@@ -15,8 +15,6 @@ from wdrip.models.base.workflow_state import WorkflowState
 _MAX_QUOTE_BYTES = 253
 """The limit of a refuser's name and of its message. No Kubernetes object has a longer name."""
 
-_LEGACY_UNELECTED = re.compile(r"(\S+) does not use its leader lease")
-
 
 class Denial(StrEnum):
     """Why the cloud denied a request."""
@@ -94,9 +92,3 @@ class Cause(WorkflowState):
             denial=denial,
             unresponsive=bool(_UNRESPONSIVE.search(error)),
         )
-
-    @classmethod
-    def from_legacy_detail(cls, detail: str) -> Self:
-        """Parse the cause from the `detail` of an attempt that wdrip 0.4.0 or older stored."""
-        unelected = tuple(_LEGACY_UNELECTED.findall(detail))
-        return cls.from_error(detail).model_copy(update={"unelected": unelected})

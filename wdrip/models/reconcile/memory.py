@@ -4,10 +4,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime, timedelta
 from enum import StrEnum
 from functools import lru_cache
-from operator import attrgetter
-from typing import Any
 
-from pydantic import AwareDatetime, Field, model_validator
+from pydantic import AwareDatetime, Field
 
 from wdrip.models.base.log_reference import REFERENCE
 from wdrip.models.base.refusal import Refusal
@@ -86,8 +84,8 @@ class Attempt(WorkflowState):
     outcome: Outcome
     detail: Text = ""
     """Why it failed, or what it could not do. For users: no decision depends on its wording."""
-    cause: Cause | None = Field(None, exclude_if=lambda cause: cause is None)
-    """`detail` as data. None without a detail, or if an older version stored it, so use `known_cause`."""
+    cause: Cause = Cause()
+    """`detail` as data."""
     blocked_by: Text = ""
     """`namespace/name` of the PodDisruptionBudget that blocked a drain; otherwise empty."""
     not_deletable: bool = False
@@ -118,19 +116,14 @@ class Attempt(WorkflowState):
         return self.step is StepKind.GROW_POOLS and self.outcome is Outcome.FAILED and is_about_zone
 
     @property
-    def known_cause(self) -> Cause:
-        """The cause. For an attempt that an older version stored, it is parsed from `detail`."""
-        return self.cause or _legacy_cause(self.detail)
-
-    @property
     def refusal(self) -> Refusal | None:
         """Who rejected the step's request; None if it succeeded, or failed for another reason."""
-        return self.known_cause.refusal if self.outcome is Outcome.FAILED else None
+        return self.cause.refusal if self.outcome is Outcome.FAILED else None
 
     @property
     def is_reclaim(self) -> bool:
         """True if this attempt drained a spot instance because ECS is reclaiming it."""
-        return self.cause is not None and self.cause.reclaimed
+        return self.cause.reclaimed
 
     def describe_failure(self, prefix: str) -> str:
         """Return `prefix` and why it failed. A refusal is shortened so that its remedy fits into a `Text`."""
@@ -138,9 +131,6 @@ class Attempt(WorkflowState):
             return f"{prefix}{self.detail or 'no reason given'}"
         log = REFERENCE.search(self.detail)
         return self.refusal.describe(prefix) + (log[0] if log else "")
-
-
-_legacy_cause = lru_cache(maxsize=2 * MAX_ATTEMPTS)(Cause.from_legacy_detail)
 
 
 def latest_attempts(attempts: Sequence[Attempt], limit: int) -> tuple[Attempt, ...]:
@@ -379,23 +369,6 @@ class Memory(WorkflowState):
     dependents: Dependents | None = Field(None, exclude_if=lambda dependents: dependents is None)
     """None unless a rotation of the CAs and keys waits for the user."""
 
-    @model_validator(mode="before")
-    @classmethod
-    def _migrate_local_data(cls, document: Any) -> Any:
-        """Convert the fields that wdrip 0.6.0 and older stored instead of `local_data`."""
-        if not isinstance(document, dict):
-            return document
-        document = dict(document)
-        if isinstance(claims := document.pop("mounted_claims", None), dict):
-            document["local_data"] = {
-                node: [{"name": "", "claim": claim, "by_mount": True} for claim in mounted]
-                for node, mounted in claims.items()
-            }
-        if isinstance(with_data := document.pop("machines_with_data", None), list):
-            # The next pass that sees a machine's volumes takes it off that list again.
-            document["lost_volumes"] = list(dict.fromkeys((*document.get("lost_volumes", ()), *with_data)))
-        return document
-
     def recall_data(self, node: str) -> NodeData:
         """Return the local data that was last seen on a machine; unknown if wdrip has never looked."""
         if node not in self.local_data:
@@ -418,11 +391,9 @@ class Memory(WorkflowState):
 
     def record_new(self, attempts: Iterable[Attempt]) -> "Memory":
         """Return the memory with these attempts added, skipping duplicates."""
-        # Not compared as a whole, because an older version drops the fields that it does not know.
-        identity = attrgetter("subject", "group", "step", "started", "finished", "outcome")
-        memory, known = self, set(map(identity, self.attempts))
+        memory, known = self, set(self.attempts)
         for attempt in sorted(attempts, key=lambda attempt: attempt.finished):
-            if identity(attempt) not in known:
+            if attempt not in known:
                 memory = memory.record(attempt)
         return memory
 

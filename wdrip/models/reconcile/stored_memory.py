@@ -1,12 +1,12 @@
 """A cluster's `Memory` as stored in the bucket. It grows with the cluster, so it stays out of the history."""
 
 from datetime import datetime, timedelta
-from typing import Any, Self
+from typing import Annotated
 
-from pydantic import AwareDatetime, ConfigDict, ModelWrapValidatorHandler, model_validator
+from pydantic import AwareDatetime, BeforeValidator, ConfigDict
 
 from wdrip.models.base.stored import Stored
-from wdrip.models.base.workflow_state import read_workflow_state
+from wdrip.models.migrations.memory import migrate_memory
 from wdrip.models.reconcile.memory import Memory
 
 REWRITE_AFTER = timedelta(minutes=10)
@@ -18,19 +18,13 @@ class StoredMemory(Stored):
 
     model_config = ConfigDict(frozen=True)
 
-    @model_validator(mode="wrap")
-    @classmethod
-    def _tolerate_other_versions(cls, document: Any, validate: ModelWrapValidatorHandler[Self]) -> Self:
-        """Drop the parts of the memory that this version cannot parse, instead of failing."""
-        return read_workflow_state(document, validate, memory=(("memory",),), needed=(), notes=("attempts",))
-
     cluster_uid: str
     """Distinguishes clusters of the same name."""
     version: int
     """Incremented at each write, so that a reader can detect a stale copy."""
     at: AwareDatetime
     """The last observation, by the worker's clock."""
-    memory: Memory
+    memory: Annotated[Memory, BeforeValidator(migrate_memory)]
 
     def is_due(self, memory: Memory, at: datetime) -> bool:
         """True if the stored memory must be overwritten with `memory`, which was observed at `at`."""

@@ -251,7 +251,7 @@ class ClusterFacts:
         Rejected attempts do not count afterwards either, and neither do those that the cloud denied to the
         account or its credentials: they say nothing about the machine.
         """
-        causes = (attempt.known_cause for attempt in self._list_failures(subject, step))
+        causes = (attempt.cause for attempt in self._list_failures(subject, step))
         failures = sum(cause.refusal is None and not cause.denial for cause in causes)
         return failures >= MAX_TRIES and self.last_refusal(subject, step) is None
 
@@ -319,9 +319,7 @@ class ClusterFacts:
         if group == MASTERS and self.config.node_setup.all:
             # Nor do masters whose `nodeSetup` failed. Otherwise a failing scale-up could use up the limit,
             # and delay the replacement of a broken master.
-            ignored |= {
-                attempt.subject for attempt in self.memory.attempts if attempt.cause and attempt.cause.setup
-            }
+            ignored |= {attempt.subject for attempt in self.memory.attempts if attempt.cause.setup}
         return circuit_breakers.throttled_until(self.memory, group, size, ignored, self.at)
 
     def find_affected(self, machines: Collection[MachineState], kinds: Collection[str]) -> tuple[str, ...]:

@@ -18,7 +18,7 @@ def forget_denied_attempts(memory: Memory, credentials: str, at: datetime) -> Me
     changed = at if is_new else memory.credentials_changed
 
     def is_obsolete(attempt: Attempt) -> bool:
-        denial = attempt.cause.denial if attempt.cause else ""
+        denial = attempt.cause.denial
         if denial == Denial.PERMISSION:
             return changed is not None and attempt.started < min(changed, at)
         return denial == Denial.CREDENTIALS

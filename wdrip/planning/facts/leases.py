@@ -159,7 +159,7 @@ def find_unelected(
             return False
         # The step that restarts stalled components reports those that have leader election turned off.
         return name in memory.unelected or any(
-            name in attempt.known_cause.unelected
+            name in attempt.cause.unelected
             for attempt in memory.attempts
             if attempt.step is StepKind.RESTART_CONTROLLERS and attempt.finished > since
         )

@@ -383,7 +383,7 @@ def _find_failed_joins(plane: ControlPlane) -> dict[str, Attempt]:
     # Failed set-ups do not count if the next master may join without its set-up.
     is_setup_optional = plane.replaces_broken_master()
     for attempt in reversed(plane.memory.attempts):
-        if attempt.step not in _JOINS or (is_setup_optional and attempt.known_cause.setup):
+        if attempt.step not in _JOINS or (is_setup_optional and attempt.cause.setup):
             continue
         if attempt.outcome is Outcome.DONE and attempt.step is StepKind.JOIN_CONTROL_PLANE:
             break

@@ -183,7 +183,7 @@ def _zone_of(memory: Memory, instance_id: str) -> str:
 
 def _fingerprint(attempt: Attempt) -> str:
     """Return the fingerprint of the attempt's error; empty if the attempt created no machine."""
-    return attempt.known_cause.fingerprint if _created_machine(attempt) else ""
+    return attempt.cause.fingerprint if _created_machine(attempt) else ""
 
 
 def _created_machine(launch: Attempt) -> bool:
@@ -213,12 +213,12 @@ def removal_backoff(
 
 def _removal_delay(memory: Memory, failed: Attempt, spec_changed: datetime | None) -> timedelta:
     """Return how long to wait after a machine's failed removal. It is shorter if nothing was drained."""
-    if failed.known_cause.workloads or failed.known_cause.held:
+    if failed.cause.workloads or failed.cause.held:
         # The drain did not begin, because the pods fit on no other Node or local volumes were found. This
         # may change soon: a new Node may still be getting its devices or losing a startup taint.
-        starting = failed.known_cause.starting
+        starting = failed.cause.starting
         tries = memory.tried(failed.subject, (failed.step,), spec_changed)
-        alike = [one for one in tries if one.outcome is Outcome.DONE or one.known_cause.starting == starting]
+        alike = [one for one in tries if one.outcome is Outcome.DONE or one.cause.starting == starting]
         failures = _count_consecutive_failures(alike)
         if starting:
             return _exponential(2 * INITIAL_BACKOFF, failures, MAX_STARTING_BACKOFF)

@@ -88,7 +88,7 @@ def find_refused_join(plane: ControlPlane, machine: MachineState) -> Attempt | N
     refused = next((join for join in reversed(joins) if join.refusal), None)
     if refused is None or refused is joins[-1]:
         return refused
-    if joins[-1].known_cause.unresponsive:
+    if joins[-1].cause.unresponsive:
         return None
     another_has_joined = any(
         (other.group, other.step, other.outcome) == (refused.group, StepKind.GROW_POOLS, Outcome.DONE)
@@ -110,7 +110,7 @@ def has_failed_rollout(plane: ControlPlane, machine: MachineState) -> bool:
 def find_failed_setup(plane: ControlPlane, machine: MachineState) -> Attempt | None:
     """Return the machine's last join if its set-up failed. Its Node may be Ready all the same."""
     last = plane.memory.last(machine.instance_id, StepKind.GROW_POOLS, StepKind.JOIN_WORKER)
-    if last is None or last.cause is None or not last.cause.setup:
+    if last is None or not last.cause.setup:
         return None
     return last if machine.is_confirmed and not plane.is_paused(machine.instance_id) else None
 

@@ -168,7 +168,7 @@ def _group_failed_removals(
     first_waits: dict[str, datetime] = {}
     failed: dict[str, list[Attempt]] = {machine.instance_id: [] for machine in machines}
     for attempt in filter(is_failed_removal, attempts):
-        if attempt.known_cause.starting:
+        if attempt.cause.starting:
             since = first_waits.setdefault(attempt.subject, attempt.finished)
             if attempt.finished < since + grace:
                 continue
@@ -342,7 +342,7 @@ def _why_removals_fail(final_failures: Sequence[Attempt], replaceable: Sequence[
     if not final_failures:
         return ""
     # Continue with the other machines, unless too many drains have failed on pods that cannot move.
-    with_unmovable_pods = sum(attempt.known_cause.workloads for attempt in final_failures)
+    with_unmovable_pods = sum(attempt.cause.workloads for attempt in final_failures)
     if replaceable and with_unmovable_pods < MAX_UNMOVABLE:
         return ""
     first = final_failures[0]
@@ -362,7 +362,7 @@ def is_failed_removal(attempt: Attempt) -> bool:
         attempt.step is StepKind.SHRINK_POOL
         and attempt.outcome is Outcome.FAILED
         and not cordon_rejected
-        and not attempt.known_cause.held
+        and not attempt.cause.held
     )
 
 

@@ -5,7 +5,6 @@ from tests.wdrip.models.events.problems import DOWN, LOST, at
 from wdrip.models.base.event_kind import EventKind as Kind
 from wdrip.models.cluster.record import ClusterKey
 from wdrip.models.events.alerts import Alerts, Problem
-from wdrip.models.events.event import PREEMPTED
 from wdrip.models.events.stream import MAX_UNSENT_BYTES, MAX_UNSTORED_BYTES, Delivery, EventStream, Published
 
 APPROVAL = Problem(kind=Kind.APPROVAL_NEEDED, reason="QuorumLost", message="no quorum", urgent=True)
@@ -98,13 +97,6 @@ def test_an_event_stays_until_every_destination_has_it() -> None:
 
 def test_a_preempted_step_is_only_history_and_a_reminder_only_a_notification() -> None:
     stream = EventStream()
-    stream.add(preempted := event(detail=f"{PREEMPTED}a master is down"))
+    stream.add(preempted := event(), notify=False)
     stream.add(reminder := event(Kind.APPROVAL_NEEDED, reminder=True))
     assert (stream.unstored, [notice.event for notice in stream.unsent]) == ([preempted], [reminder])
-
-
-def test_the_wording_of_a_detail_does_not_overrule_whether_receivers_are_notified() -> None:
-    stream = EventStream()
-    stream.add(silent := event(detail="a master is down"), notify=False)
-    stream.add(failure := event(detail=f"{PREEMPTED}the spot instance was reclaimed"), notify=True)
-    assert (stream.unstored, [notice.event for notice in stream.unsent]) == ([silent, failure], [failure])

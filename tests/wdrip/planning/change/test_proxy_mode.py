@@ -23,6 +23,7 @@ from wdrip.models.change.plan import ChangeRequest
 from wdrip.models.change.transitions import apply_step, begin_change, finish_stage, stop_change
 from wdrip.models.change_state.change import Change, ChangePhase, ChangeStage, StageKind
 from wdrip.models.cluster.digests import master_digest, worker_digest
+from wdrip.models.reconcile.cause import Cause
 from wdrip.models.reconcile.decision import Act, Wait
 from wdrip.models.reconcile.memory import Attempt, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
@@ -65,7 +66,13 @@ class Switching:
             )
             outcome = Outcome.FAILED if failure else Outcome.DONE
             attempt = Attempt(
-                subject="", step=decision.step, started=at, finished=at, outcome=outcome, detail=failure
+                subject="",
+                step=decision.step,
+                started=at,
+                finished=at,
+                outcome=outcome,
+                detail=failure,
+                cause=Cause.from_error(failure) if failure else Cause(),
             )
             self.world.memory = self.world.memory.record(attempt)
         self.record = apply_step(self.record, decision, at)

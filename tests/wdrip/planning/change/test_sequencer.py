@@ -11,6 +11,7 @@ from wdrip.models.change.transitions import apply_step, begin_change, finish_sta
 from wdrip.models.change_state.change import Change, ChangePhase, ChangeStage, StageKind
 from wdrip.models.cluster.digests import master_digest
 from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.reconcile.cause import Cause
 from wdrip.models.reconcile.decision import Settled, Wait
 from wdrip.models.reconcile.memory import Attempt, Outcome
 from wdrip.models.reconcile.pause import Pause
@@ -47,6 +48,7 @@ def fail_next(world: PlannedCluster, record: ClusterRecord, kind: StepKind, deta
         finished=at,
         outcome=Outcome.FAILED,
         detail=detail,
+        cause=Cause.from_error(detail),
     )
     world.memory = world.memory.record(attempt)
     world.advance(timedelta(minutes=40))

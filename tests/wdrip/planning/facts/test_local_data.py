@@ -45,19 +45,6 @@ def test_a_volume_that_is_missing_after_a_recovery_was_not_deleted_by_a_user():
     assert lost.describe() == "claim shop/data from before a recovery"
 
 
-def test_what_older_versions_remembered_still_holds_machines():
-    stored = {
-        "mounted_claims": {"10.0.0.1.i-a": ["shop/data"]},
-        "machines_with_data": ["i-b"],
-        "lost_volumes": ["i-c"],
-    }
-    memory = Memory.model_validate(stored)
-    assert memory.recall_data("10.0.0.1.i-a").volumes == (
-        LocalVolume(name="", claim="shop/data", by_mount=True),
-    )
-    assert (memory.lost_volumes, bool(memory.recall_data("10.0.0.1.i-b").unknown)) == (("i-c", "i-b"), True)
-
-
 def test_a_reported_mount_is_added_once_unless_it_is_on_a_data_disk_of_another_pool():
     reported = (DIRECTORY, VOLUME.model_copy(update={"name": ""}), LocalVolume(name="/var/log"), DIRECTORY)
     memory = add_mounts(

@@ -85,19 +85,8 @@ def test_refused_leases_are_reported_and_cause_no_reboot_or_replacement(
     assert_names_the_webhook(cluster.condition(ConditionType.CONTROLLERS_RUNNING), "ControllersStalled")
 
 
-@pytest.mark.parametrize(
-    "result",
-    [
-        {"detail": "any wording", "cause": Cause(unelected=("kube-controller-manager", "kube-scheduler"))},
-        {
-            "detail": "kube-controller-manager does not use its leader lease; "
-            "kube-scheduler does not use its leader lease",
-            "cause": None,
-        },
-    ],
-    ids=["typed", "stored-by-an-older-version"],
-)
-def test_components_without_leader_election_are_checked_once(result: dict[str, object]) -> None:
+def test_components_without_leader_election_are_checked_once() -> None:
+    result = {"detail": "any", "cause": Cause(unelected=("kube-controller-manager", "kube-scheduler"))}
     cluster = leased()
     cluster.leases_frozen = cluster.now()
     while not cluster.log:

@@ -12,6 +12,7 @@ from wdrip.models.observation.cluster import (
     NodePoolState,
     NodeState,
 )
+from wdrip.models.reconcile.cause import Cause
 from wdrip.models.reconcile.decision import Act, Decision
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Attempt, Outcome, pool_group
@@ -75,6 +76,8 @@ def seen(
 
 def attempt(subject: str, step: StepKind, outcome: Outcome, minutes: float, **more: Any) -> Attempt:
     """One that ended some minutes ago, a minute after its start."""
+    if detail := more.get("detail"):
+        more.setdefault("cause", Cause.from_error(detail))
     return Attempt(
         subject=subject,
         group=pool_group("a"),

@@ -19,7 +19,7 @@ from workflows.cluster.steps import make_failed_attempts
 DENIED = 'admission webhook "guard.example.com" denied the request: not today'
 
 
-def failed(step: StepKind, detail: str, cause: Cause | None, subject: str = "", minutes: int = 0) -> Attempt:
+def failed(step: StepKind, detail: str, cause: Cause, subject: str = "", minutes: int = 0) -> Attempt:
     at = ago(minutes=minutes)
     attempt = Attempt(
         subject=subject,
@@ -36,12 +36,10 @@ def failed(step: StepKind, detail: str, cause: Cause | None, subject: str = "", 
 
 @pytest.mark.parametrize(
     ("detail", "cause", "refused"),
-    [("any wording", Cause.from_error(DENIED), True), (DENIED, Cause(), False), (DENIED, None, True)],
-    ids=["reworded", "only-quoted", "stored-by-an-older-version"],
+    [("any wording", Cause.from_error(DENIED), True), (DENIED, Cause(), False)],
+    ids=["reworded", "only-quoted"],
 )
-def test_the_cause_decides_whether_a_step_was_refused(
-    detail: str, cause: Cause | None, refused: bool
-) -> None:
+def test_the_cause_decides_whether_a_step_was_refused(detail: str, cause: Cause, refused: bool) -> None:
     memory = Memory(attempts=(failed(StepKind.SET_DESIRED, detail, cause),))
     cluster = plane(ClusterObservation(at=NOW, api=Health.HEALTHY), memory)
     wait = write_backoff(cluster, "a", StepKind.SET_DESIRED)
@@ -49,10 +47,10 @@ def test_the_cause_decides_whether_a_step_was_refused(
     assert (last_refusal(memory, "", StepKind.SET_DESIRED) is not None) == refused
 
 
-def test_identical_failures_are_counted_across_versions_and_wordings() -> None:
+def test_identical_failures_are_counted_across_wordings() -> None:
     attempts = (
         failed(StepKind.GROW_POOLS, "no", Cause.from_error("the disk of i-1 is full"), "i-1", 3),
-        failed(StepKind.GROW_POOLS, "i-2 did not boot", None, "i-2", 2),
+        failed(StepKind.GROW_POOLS, "i-2 did not boot", Cause.from_error("i-2 did not boot"), "i-2", 2),
         failed(StepKind.GROW_POOLS, "no", Cause.from_error("i-3 did not boot"), "i-3", 1),
     )
     assert find_launch_failures("a", Memory(attempts=attempts), None).identical == 2
@@ -64,11 +62,4 @@ def test_a_refusal_is_kept_and_bounded_when_the_detail_is_truncated() -> None:
     assert "guard.example.com" not in attempt.detail
     assert attempt.refusal
     assert attempt.refusal.name == "guard.example.com"
-    assert len(attempt.known_cause.model_dump_json().encode()) < 400
-
-
-def test_an_attempt_whose_cause_an_older_version_dropped_is_not_counted_twice() -> None:
-    attempt = failed(StepKind.DRAIN, DENIED, Cause.from_error(DENIED), "i-1")
-    other = failed(StepKind.DRAIN, DENIED, Cause.from_error(DENIED), "i-2")
-    memory = Memory(attempts=(attempt.model_copy(update={"cause": None}),))
-    assert [item.subject for item in memory.record_new([attempt, other]).attempts] == ["i-1", "i-2"]
+    assert len(attempt.cause.model_dump_json().encode()) < 400

@@ -6,6 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from wdrip.models.api.conditions import Reason
+from wdrip.models.reconcile.cause import Cause
 from wdrip.models.reconcile.decision import Wait
 from wdrip.models.reconcile.memory import Attempt, Memory, Outcome, pool_group
 from wdrip.models.reconcile.step_kind import StepKind
@@ -17,6 +18,7 @@ AT = datetime(2026, 3, 1, 12, 0, tzinfo=UTC)
 
 def fail(step, subject, detail, **fields):
     common = {"group": pool_group("a"), "started": AT, "finished": AT, "outcome": Outcome.FAILED}
+    fields.setdefault("cause", Cause.from_error(detail))
     return Attempt(step=step, subject=subject, detail=detail, **common, **fields)
 
 

@@ -1,0 +1,43 @@
+"""Migrates a cluster's memory, and the attempts that the workflow's state holds beside it."""
+
+import re
+from typing import Any
+
+from pydantic import TypeAdapter
+
+from wdrip.models.reconcile.cause import Cause
+
+_CLAIMS, _IDS = TypeAdapter(dict[str, list[str]]), TypeAdapter(list[str])
+_UNELECTED = re.compile(r"(\S+) does not use its leader lease")
+
+
+def migrate_memory(stored: Any) -> Any:
+    if not isinstance(stored, dict):
+        return stored
+    memory = {**stored, "attempts": migrate_attempts(stored.get("attempts", []))}
+    # Until 0.6.0, two fields stood in place of `local_data`.
+    if "mounted_claims" in memory:
+        memory["local_data"] = {
+            node: [{"name": "", "claim": claim, "by_mount": True} for claim in claims]
+            for node, claims in _CLAIMS.validate_python(memory.pop("mounted_claims")).items()
+        }
+    if "machines_with_data" in memory:
+        # The next pass that sees a machine's volumes takes it off that list again.
+        lost, with_data = map(
+            _IDS.validate_python, (memory.get("lost_volumes", ()), memory.pop("machines_with_data"))
+        )
+        memory["lost_volumes"] = list(dict.fromkeys(lost + with_data))
+    return memory
+
+
+def migrate_attempts(stored: Any) -> Any:
+    return [_with_cause(attempt) for attempt in stored] if isinstance(stored, list) else stored
+
+
+def _with_cause(attempt: Any) -> Any:
+    """Until 0.4.0, only an attempt's `detail` said why it failed."""
+    match attempt:
+        case {"detail": str(detail)} if detail and "cause" not in attempt:
+            cause = Cause.from_error(detail).model_dump() | {"unelected": _UNELECTED.findall(detail)}
+            return {**attempt, "cause": cause}
+    return attempt

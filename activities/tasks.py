@@ -5,7 +5,7 @@ its key, and the activity reads the record. Only the tasks of a create have the 
 still small, and newer than the index.
 """
 
-from pydantic import AwareDatetime, BaseModel, ConfigDict, Field
+from pydantic import AwareDatetime, BaseModel, Field
 
 from wdrip.models.backup.index import BackupEntry, BackupPurpose
 from wdrip.models.base.text import Text
@@ -28,11 +28,7 @@ from wdrip.models.recovery.last_changes import LastChanges
 from wdrip.models.recovery.plan import RecoverRequest, RecoveryPlan, Stage
 
 
-class _Task(BaseModel):
-    model_config = ConfigDict(extra="forbid")
-
-
-class ValidationResult(_Task):
+class ValidationResult(BaseModel):
     """The result of checking a valid configuration against the cloud."""
 
     asked: Versions
@@ -40,15 +36,15 @@ class ValidationResult(_Task):
     package: str
     """Name of the software package that provides the requested versions."""
     software: PackageEntry | None = None
-    image: str = Field("", exclude_if=lambda image: not image)
+    image: str = ""
     """The id of the image, if the configuration names a family."""
-    continuous_backup: bool | None = Field(None, exclude_if=lambda enabled: enabled is None)
+    continuous_backup: bool | None = None
     """The new cluster's `backup.continuous`."""
     notes: list[Text]
     """Messages for the user, e.g. that the provided version differs from the requested one."""
 
 
-class OwnershipTask(_Task):
+class OwnershipTask(BaseModel):
     """Make a workflow the owner of a cluster."""
 
     cluster: ClusterKey
@@ -58,38 +54,38 @@ class OwnershipTask(_Task):
     """Proceed even if another installation manages the cluster."""
 
 
-class SecretsTask(_Task):
+class SecretsTask(BaseModel):
     """Issue a cluster's secrets."""
 
     record: ClusterRecord
     token_reference: str | None
     """Bucket key of the encrypted kubeadm token. If None, a token is generated."""
-    setup_reference: str | None = Field(default=None, exclude_if=lambda value: value is None)
+    setup_reference: str | None = None
     """Bucket key of the encrypted content of the new revisions in `nodeSetup`."""
 
 
-class TransitObject(_Task):
+class TransitObject(BaseModel):
     """A temporary object in the bucket."""
 
     provider: str
     key: str
 
 
-class MachineTask(_Task):
+class MachineTask(BaseModel):
     """Start a machine in a cluster's network."""
 
     record: ClusterRecord
     outputs: InfrastructureOutputs
 
 
-class StartedMachine(_Task):
+class StartedMachine(BaseModel):
     """A machine that was requested and may still be starting."""
 
     record: ClusterRecord
     instance_id: str
 
 
-class BackendsTask(_Task):
+class BackendsTask(BaseModel):
     """Make exactly these machines the backends of the API server's load balancer."""
 
     record: ClusterRecord
@@ -97,7 +93,7 @@ class BackendsTask(_Task):
     instance_ids: list[str]
 
 
-class NodeTask(_Task):
+class NodeTask(BaseModel):
     """Work on one machine of a cluster."""
 
     record: ClusterRecord
@@ -121,16 +117,16 @@ class InitTask(NodeTask):
     """Unused, but recorded histories contain it."""
 
 
-class ManifestsTask(_Task):
+class ManifestsTask(BaseModel):
     """Apply the user's manifests to a new cluster."""
 
     record: ClusterRecord
     reference: str
     """Bucket key of the encrypted manifests; empty if the request itself had the `objects`."""
-    objects: list[dict[str, object]] = Field(default_factory=list, exclude_if=lambda objects: not objects)
+    objects: list[dict[str, object]] = Field(default_factory=list)
 
 
-class AddonsTask(_Task):
+class AddonsTask(BaseModel):
     """Check a cluster's add-ons."""
 
     cluster: ClusterKey
@@ -140,7 +136,7 @@ class AddonsTask(_Task):
     """See `RecoverTask`."""
 
 
-class StepTask(_Task):
+class StepTask(BaseModel):
     """Run the step that a pass decided on."""
 
     cluster: ClusterKey
@@ -149,13 +145,13 @@ class StepTask(_Task):
     """Unique for each attempt, but the same when Temporal retries. Client tokens derive from it."""
 
 
-class StepResult(_Task):
+class StepResult(BaseModel):
     """The result of a step: one attempt for each of its subjects."""
 
     attempts: tuple[Attempt, ...]
 
 
-class ReclaimTask(_Task):
+class ReclaimTask(BaseModel):
     """Handle spot instances that ECS is about to reclaim, or wait for further ones."""
 
     cluster: ClusterKey
@@ -163,7 +159,7 @@ class ReclaimTask(_Task):
     """The pool of each machine, by instance id."""
 
 
-class BackupTask(_Task):
+class BackupTask(BaseModel):
     """Take a backup of a cluster."""
 
     cluster: ClusterKey
@@ -177,14 +173,14 @@ class BackupTask(_Task):
     """None: an operation's if `from_survivor` is set or a change is in its stage BackUp; else routine."""
 
 
-class CopyTask(_Task):
+class CopyTask(BaseModel):
     """Copy a backup into the second bucket that its entry names."""
 
     cluster: ClusterKey
     date: str
 
 
-class OfferTask(_Task):
+class OfferTask(BaseModel):
     """Plan a recovery."""
 
     cluster: ClusterKey
@@ -199,7 +195,7 @@ class OfferTask(_Task):
     """Why the backup just before has failed; empty if it succeeded, or none was tried."""
 
 
-class SizesTask(_Task):
+class SizesTask(BaseModel):
     """Write the last requested sizes to a recovered cluster, before anything acts on the restored ones.
 
     They come from the bucket's copy of MasterSet and NodePools.
@@ -213,11 +209,8 @@ class SizesTask(_Task):
     """True if the restored objects have the old masters' last changes, and so are newer than that copy."""
 
 
-class RecoverTask(_Task):
+class RecoverTask(BaseModel):
     """Run a recovery, or one stage of it."""
-
-    # The state of a cluster's workflow may contain the task of an earlier version, with other fields.
-    model_config = ConfigDict(extra="ignore")
 
     cluster: ClusterKey
     """The cluster whose infrastructure is used."""
@@ -246,14 +239,14 @@ class RecoverTask(_Task):
         )
 
 
-class UnfinishedStages(_Task):
+class UnfinishedStages(BaseModel):
     """The stages after a recovery's switch that the cluster refused, and that are retried."""
 
     task: RecoverTask
     stages: tuple[Stage, ...]
 
 
-class RecoveredTrust(_Task):
+class RecoveredTrust(BaseModel):
     """The state of the credentials that a recovery has activated."""
 
     rotation: Rotation
@@ -261,7 +254,7 @@ class RecoveredTrust(_Task):
     """The stages that the machines and the restored objects still need."""
 
 
-class RecoveryResult(_Task):
+class RecoveryResult(BaseModel):
     """The result of a recovery that has switched the load balancer to the new master."""
 
     machine: MachineRecord
@@ -276,11 +269,11 @@ class RecoveryResult(_Task):
     unwritten: SizesTask | None = None
     """Sizes that could not be written yet. Until they are, nothing may act on the restored objects."""
     unfinished: UnfinishedStages | None = None
-    trust: RecoveredTrust | None = Field(default=None, exclude_if=lambda trust: trust is None)
+    trust: RecoveredTrust | None = None
     """None if neither the target nor the source was ever rotated."""
 
 
-class RetireTask(_Task):
+class RetireTask(BaseModel):
     """Delete or hold the old machines that a recovery has stopped."""
 
     cluster: ClusterKey
@@ -294,7 +287,7 @@ class RetireTask(_Task):
     """That recovery's `RecoveryPlan.consented_volumes`."""
 
 
-class VerifyTask(_Task):
+class VerifyTask(BaseModel):
     """Run a drill: test that a backup can be restored."""
 
     cluster: ClusterKey
@@ -302,14 +295,14 @@ class VerifyTask(_Task):
     """Identifies the backup; empty for the latest."""
 
 
-class ScaleTask(_Task):
+class ScaleTask(BaseModel):
     """Set the MasterSet's replicas."""
 
     cluster: ClusterKey
     replicas: int
 
 
-class WatchTask(_Task):
+class WatchTask(BaseModel):
     """Wait for a change in the cluster that needs a pass."""
 
     cluster: ClusterKey
@@ -319,7 +312,7 @@ class WatchTask(_Task):
     """When to return at the latest; None for the activity's deadline."""
 
 
-class WatchResult(_Task):
+class WatchResult(BaseModel):
     """The result of a watch."""
 
     seen: str
@@ -330,7 +323,7 @@ class WatchResult(_Task):
     """What the pods that have got a Node since the last result mount there."""
 
 
-class PolicyApprovalTask(_Task):
+class PolicyApprovalTask(BaseModel):
     """Decide whether the policy approves a recovery from a lost quorum now, without a user."""
 
     cluster: ClusterKey
@@ -342,7 +335,7 @@ class PolicyApprovalTask(_Task):
     """When the policy last approved a recovery."""
 
 
-class PolicyApproval(_Task):
+class PolicyApproval(BaseModel):
     """The policy's answer."""
 
     by: Text = ""

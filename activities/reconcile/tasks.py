@@ -2,11 +2,12 @@
 
 from enum import StrEnum
 
-from pydantic import AwareDatetime, BaseModel, ConfigDict, Field
+from pydantic import AwareDatetime, Field
 
 from wdrip.models.backup.health import BackupHealth
 from wdrip.models.base.event_kind import EventKind
 from wdrip.models.base.text import Text
+from wdrip.models.base.workflow_state import Compact
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord, MachineRecord
 from wdrip.models.events.alerts import Problem
 from wdrip.models.events.event import Event
@@ -18,11 +19,6 @@ from wdrip.models.reconcile.memory import ActionNeeded, Attempt, Memory
 from wdrip.models.reconcile.pause import Pause
 
 
-class _Task(BaseModel):
-    # A history is read by the version that wrote it, and by tools of other versions.
-    model_config = ConfigDict(extra="ignore", frozen=True)
-
-
 class Forget(StrEnum):
     """Which part of the memory to discard, because it describes the cluster before a recovery."""
 
@@ -32,7 +28,7 @@ class Forget(StrEnum):
     ALL = "all"
 
 
-class LastStep(_Task):
+class LastStep(Compact):
     """The step that the workflow ran last. Its effect may not be observed yet."""
 
     key: str = ""
@@ -43,7 +39,7 @@ class LastStep(_Task):
     """How many waits have ended since anything last happened."""
 
 
-class _ObservationTask(_Task):
+class _ObservationTask(Compact):
     """The input that passes and step watches share."""
 
     cluster: ClusterKey
@@ -60,9 +56,9 @@ class _ObservationTask(_Task):
     """Their health after the latest recovery; None if there was no recovery."""
     unwritten: Text = ""
     """Why MasterSet and NodePools still have a backup's sizes, if they do. No step may then use them."""
-    scale_failure: Text = Field("", exclude_if=lambda failure: not failure)
+    scale_failure: Text = ""
     """Why the MasterSet lacks the number of masters that an accepted `scale` has requested, if it does."""
-    pause: Pause | None = Field(None, exclude_if=lambda pause: pause is None)
+    pause: Pause | None = None
     """The cluster's pause. The record in the bucket may not show its beginning or its end yet."""
 
 
@@ -76,11 +72,11 @@ class PassTask(_ObservationTask):
     """What the watch has reported, and the memory in the bucket lacks."""
     unreported: tuple[Attempt, ...] = ()
     """The attempts since the last status. Each becomes an Event."""
-    events: tuple[Event, ...] = Field((), exclude_if=lambda events: not events)
+    events: tuple[Event, ...] = ()
     """The other events since the last status."""
 
 
-class RecordChange(_Task):
+class RecordChange(Compact):
     """What a pass changed in the cluster's record, except worker nodes: only the index lists those."""
 
     updated: AwareDatetime
@@ -100,7 +96,7 @@ class RecordChange(_Task):
         return record.model_copy(update={"machines": [*unchanged, *self.added], "updated": self.updated})
 
 
-class ObservationSummary(_Task):
+class ObservationSummary(Compact):
     """What the workflow needs of an observation besides the decision."""
 
     api: Health
@@ -112,7 +108,7 @@ class ObservationSummary(_Task):
     """The highest known revision of etcd."""
 
 
-class Pass(_Task):
+class Pass(Compact):
     """The result of one pass."""
 
     decision: Decision
@@ -127,21 +123,21 @@ class Pass(_Task):
     """The version of the stored memory, which includes the task's attempts; None if saving it failed."""
     reported: bool = False
     """True if the statuses and Events in the cluster are up to date."""
-    write_failed: bool = Field(False, exclude_if=lambda failed: not failed)
+    write_failed: bool = False
     """True if a status write failed. The next pass then comes soon, even if all else is settled."""
-    measures_load: bool = Field(False, exclude_if=lambda measures: not measures)
+    measures_load: bool = False
     """True if a master's CPU load or the pod network is being measured. The next pass then comes soon too."""
     notes: tuple[Text, ...] = ()
     """What failed and will be retried by the next pass."""
-    uses_spot: bool = Field(False, exclude_if=lambda uses: not uses)
+    uses_spot: bool = False
     """True if the workflow must watch for notices that ECS reclaims spot instances."""
-    reclaims: dict[str, str] = Field(default_factory=dict, exclude_if=lambda reclaims: not reclaims)
+    reclaims: dict[str, str] = Field(default_factory=dict)
     """The notices that have no outcome yet, see `ReclaimTask.machines`."""
-    actions_needed: tuple[ActionNeeded, ...] = Field((), exclude_if=lambda actions: not actions)
-    problems: tuple[Problem, ...] = Field((), exclude_if=lambda problems: not problems)
-    unknown: tuple[EventKind, ...] = Field((), exclude_if=lambda kinds: not kinds)
+    actions_needed: tuple[ActionNeeded, ...] = ()
+    problems: tuple[Problem, ...] = ()
+    unknown: tuple[EventKind, ...] = ()
     """For these three, see `wdrip.planning.events.problems`."""
-    checked_parts: bool = Field(False, exclude_if=lambda checked: not checked)
+    checked_parts: bool = False
     """See `Alerts.observe`."""
 
 
@@ -151,13 +147,13 @@ class StepWatchTask(_ObservationTask):
     step: Act
     report: bool = False
     """True to write the step's progress into the status of MasterSet and NodePools."""
-    stalled: tuple[str, ...] = Field((), exclude_if=lambda subjects: not subjects)
+    stalled: tuple[str, ...] = ()
     """The subjects of the stalls that the workflow knows of."""
 
 
-class StepPreemption(_Task):
+class StepPreemption(Compact):
     """Why the running step must be preempted, or else which stalls the watch has found."""
 
     reason: Text
-    stalls: tuple[Problem, ...] | None = Field(None, exclude_if=lambda stalls: stalls is None)
+    stalls: tuple[Problem, ...] | None = None
     """Set if a stall has begun or ended. The step then continues, and the workflow starts another watch."""

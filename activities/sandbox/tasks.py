@@ -1,6 +1,6 @@
 """Inputs and results of a sandbox's activities: references, never objects or secrets."""
 
-from pydantic import AwareDatetime, BaseModel, ConfigDict, Field
+from pydantic import AwareDatetime, BaseModel, ConfigDict
 
 from wdrip.models.backup.index import BackupEntry
 from wdrip.models.backup.timeline import PointInTime
@@ -32,7 +32,7 @@ class ChosenBackup(_Task):
     entry: BackupEntry
     package: PackageEntry
     """The package whose etcd and API server open the backup."""
-    point: PointInTime | None = Field(default=None, exclude_if=lambda point: point is None)
+    point: PointInTime | None = None
 
     @property
     def revision(self) -> int:
@@ -59,7 +59,7 @@ class OpenTask(_Task):
     cluster: ClusterKey
     machine: MachineRecord
     backup: ChosenBackup
-    rehearsal: bool = Field(default=False, exclude_if=lambda rehearsal: not rehearsal)
+    rehearsal: bool = False
     """True if the machine also needs the binaries of a rehearsal."""
 
 

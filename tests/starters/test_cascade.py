@@ -13,7 +13,6 @@ from tests.objects.recording import Recording
 from tests.starters.errors import assert_invalid
 from wdrip.errors import PermanentError
 from wdrip.models.objects.reports import MAX_SAMPLES
-from wdrip.models.objects.requests import RestoreRequest
 from wdrip.security.bundle import SecretsBundle
 
 JSON = ("-o", "json")
@@ -307,7 +306,3 @@ def test_changes_that_share_a_time_with_the_deletion_are_not_omitted(cluster, ap
 def test_a_copy_has_no_cascade(cluster, option):
     error = cluster.restore("--namespace", "shop", "--cascade", "--yes", *option, fails=2).error
     assert_invalid(error, "--cascade", option[0])
-
-
-def test_a_request_without_the_flag_has_no_field_that_an_older_worker_rejects():
-    assert "cascade" not in RestoreRequest(cluster="c").model_dump()

@@ -9,6 +9,7 @@ from wdrip.models.cluster.operation import Operation
 from wdrip.models.cluster.progress import Progress, Step
 from wdrip.models.cluster.record import ClusterRecord, MachineRecord, Phase
 from wdrip.models.config.component_arguments import Component
+from wdrip.models.reconcile.cause import Cause
 from wdrip.models.reconcile.memory import Attempt, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from workflows.cluster.state import MAX_ATTEMPTS, ClusterState
@@ -45,7 +46,7 @@ def a_day_of_failed_joins(log: str) -> ClusterState:
     record = large_record()
     state = ClusterState(cluster="c1", record=record, progress=Progress(phase=Phase.RUNNING))
     state.unwritten = SizesTask(cluster=record.key, in_place=True, masters=3)
-    now = NOW
+    now, cause = NOW, Cause.from_error(log)
     drains = [
         Attempt(
             subject=f"i-bp12a2wcmbrd4383cb{number:02}",
@@ -55,6 +56,7 @@ def a_day_of_failed_joins(log: str) -> ClusterState:
             finished=now,
             outcome=Outcome.FAILED,
             detail=log,
+            cause=cause,
             blocked_by=f"{'n' * 63}/{'b' * 253}",
         )
         for number in range(MAX_ATTEMPTS)
@@ -70,6 +72,7 @@ def a_day_of_failed_joins(log: str) -> ClusterState:
                 finished=now,
                 outcome=Outcome.FAILED,
                 detail=log,
+                cause=cause,
             )
             for number in range(JOINS)
         )

@@ -43,12 +43,7 @@ def state() -> ClusterState:
 def newer(model: object) -> Any:
     """Return the JSON that a version would write in which every model has one more field."""
     if isinstance(model, BaseModel):
-        fields = {
-            name: newer(getattr(model, name))
-            for name, field in type(model).model_fields.items()
-            # No version writes these as null, and some reject it.
-            if not (field.exclude_if and getattr(model, name) is None)
-        }
+        fields = {name: newer(getattr(model, name)) for name in type(model).model_fields}
         aliases = {name: field.alias or name for name, field in type(model).model_fields.items()}
         return {**{aliases[name]: value for name, value in fields.items()}, "of_a_newer_version": {"a": [1]}}
     if isinstance(model, Mapping):

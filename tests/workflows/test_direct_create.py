@@ -69,7 +69,3 @@ def test_keys_that_only_the_command_can_act_on_are_noted():
     (note,) = describe_ignored(CreateRequest.model_validate(sent | {"manifests_reference": "a-key"}))
     assert note.startswith("kubernetes.kubeadmToken is not used")
     assert "abcdef" not in note
-
-
-def test_an_older_worker_accepts_a_request_without_manifests():
-    assert "manifests" not in CreateRequest.model_validate(request()).model_dump()

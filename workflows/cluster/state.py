@@ -91,7 +91,7 @@ class ReconcileState(BaseModel):
     """How often that step ran in a row."""
     quiet: int = 0
     """The number of waits since something last happened, for the backoff."""
-    stalled_seconds: float = Field(default=0, exclude_if=lambda seconds: not seconds)
+    stalled_seconds: float = 0
     """For how long the running change has neither completed a stage nor removed a machine."""
 
     def remember(self, operation: Operation) -> None:

@@ -71,10 +71,9 @@ def test_status_names_the_version_of_each_master_during_an_upgrade():
     assert not any("scaling" in reason for reason in status.reasons)
 
 
-def test_progress_that_an_older_command_reads_has_no_change_that_is_long_over():
+def test_progress_has_no_change_that_is_long_over():
     assert ChangeProgress.recent(STOPPED, NOW + timedelta(minutes=1)) is not None
     assert ChangeProgress.recent(STOPPED, NOW + timedelta(hours=1)) is None
-    assert "change" not in Progress().model_dump()
 
 
 def test_web_ui_lists_the_stages():

@@ -2,25 +2,32 @@
 
 from datetime import timedelta
 from pathlib import Path
+from typing import get_args
 
 import pytest
+from pydantic import BaseModel
+from pydantic_core import to_json
 from temporalio import workflow
 from temporalio.worker import UnsandboxedWorkflowRunner, Worker
 
+from starters.client.api_schema import find_workflows
 from starters.client.cluster import query_offer, query_progress, request_approve, request_withdraw
+from tests.contract.write_stored import filled
 from tests.temporal_server import temporal_server
 from tests.wdrip.clients.temporal_config import config
+from tests.wdrip.planning.recovery.plans import PLAN
 from tests.workflows.states import NOW, newer, state
 from wdrip import names
 from wdrip.clients.temporal.connection import connect, connect_service
 from wdrip.clients.temporal.workflow_service import query_workflow
 from wdrip.errors import PermanentError
+from wdrip.models.backup.timeline import PointInTime
 from wdrip.models.base.answer import read_answer
 from wdrip.models.cluster.operation import Operations
 from wdrip.models.cluster.progress import Progress
 from wdrip.models.cluster.reference import ClusterRef
 from wdrip.models.cluster.requests import Accepted
-from wdrip.models.recovery.plan import ApproveRequest, OfferResponse, WithdrawRequest
+from wdrip.models.recovery.plan import ApproveRequest, Offer, OfferResponse, RecoverRequest, WithdrawRequest
 
 
 @workflow.defn(name="Cluster", sandboxed=False)
@@ -92,6 +99,35 @@ async def test_answers_of_a_newer_worker_are_read_without_its_new_fields(tmp_pat
             service = await connect_service(where)
             found = await query_workflow(service, "c1", names.QUERY_PROGRESS, Progress, timedelta(seconds=10))
             assert found == state().progress
+
+
+def find_models(annotation: object) -> set[type[BaseModel]]:
+    """Return the models that a value of this type can contain."""
+    if isinstance(annotation, type) and issubclass(annotation, BaseModel):
+        fields = annotation.model_fields.values()
+        return {annotation}.union(*(find_models(field.annotation) for field in fields))
+    return set().union(*map(find_models, get_args(annotation)))
+
+
+def test_no_answer_rejects_unknown_fields_but_every_update_does() -> None:
+    workflows = find_workflows().values()
+    updates = [update for definition in workflows for update in definition.updates.values()]
+    queries = [query for definition in workflows for query in definition.queries.values()]
+    answers = set().union(*(find_models(call.ret_type) for call in (*workflows, *updates, *queries)))
+    # The next test covers the request in an offer.
+    assert {model for model in answers if model.model_config.get("extra") == "forbid"} == {RecoverRequest}
+    for update in updates:
+        request = next(iter(get_args(update.arg_types[0])), update.arg_types[0])
+        assert request.model_config["extra"] == "forbid", update.name
+
+
+def test_offer_of_a_newer_worker_is_read_with_its_point_in_time() -> None:
+    point = filled(PointInTime)
+    offer = Offer(request=RecoverRequest(source="c0"), plan=PLAN.with_point(point), at=NOW)
+    document = offer.model_dump(mode="json")
+    document["request"]["of_a_newer_version"] = 1
+    assert document["plan"]["backup"]["point"]["revision"] == point.revision
+    assert read_answer(Offer, to_json(document)) == offer
 
 
 def test_answer_that_is_not_understood_names_the_remedy() -> None:

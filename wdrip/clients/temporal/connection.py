@@ -50,8 +50,7 @@ _CONNECTION_CLOSED = re.compile(
 async def connect(config: WdripConfig, **options: Any) -> "Client":
     """Connect to the Temporal server. `options` are passed to `Client.connect`.
 
-    The default data converter ignores unknown fields in responses. A worker passes its own `data_converter`,
-    because it must not ignore unknown fields in a request.
+    The default data converter explains a response that it cannot parse. A worker passes its own.
 
     Raises InvalidInput that names the setting to check if the server is unreachable, rejects the API key or
     the certificates, or if a certificate file cannot be read.
@@ -227,7 +226,7 @@ def _explain_connection_error(
 
 
 class _Json(PydanticJSONPlainPayloadConverter):
-    """Decodes models while ignoring unknown fields, which a newer worker may send."""
+    """Decodes models, and names the remedy if a worker of another version has sent an invalid one."""
 
     def from_payload(self, payload: Payload, type_hint: type | None = None) -> Any:
         if isinstance(type_hint, type) and issubclass(type_hint, BaseModel):

@@ -2,7 +2,7 @@
 
 from enum import StrEnum
 
-from pydantic import AwareDatetime, BaseModel, ConfigDict, Field
+from pydantic import AwareDatetime, BaseModel, ConfigDict
 
 from wdrip.models.base.text import Text
 
@@ -19,7 +19,7 @@ class BackupDue(StrEnum):
 class BackupHealth(BaseModel):
     """The result of checking a cluster's backups. The message changes only when the result does."""
 
-    model_config = ConfigDict(extra="forbid", frozen=True)
+    model_config = ConfigDict(frozen=True)
 
     ok: bool
     reason: str
@@ -29,9 +29,9 @@ class BackupHealth(BaseModel):
     """When the newest good backup was taken; None if there is none or it is unknown."""
     scheduled: bool = True
     """Whether there is a schedule, paused or not."""
-    left_paused: bool = Field(False, exclude_if=lambda left: not left)
+    left_paused: bool = False
     """Whether a recovery paused the schedule."""
     schedule_current: bool = True
     """False if the schedule must be rewritten: the policy changed, or an earlier version wrote it."""
-    due: BackupDue | None = Field(None, exclude_if=lambda due: due is None)
+    due: BackupDue | None = None
     """Set if a backup must not wait for the schedule."""

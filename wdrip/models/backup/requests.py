@@ -1,6 +1,6 @@
 """Inputs and results of the backup workflows, and the claim that reserves a backup's date in the bucket."""
 
-from pydantic import AwareDatetime, BaseModel, ConfigDict, Field
+from pydantic import AwareDatetime, BaseModel, ConfigDict
 
 from wdrip.models.backup.index import BackupEntry, BackupPurpose, ObjectFacts, SnapshotFacts
 from wdrip.models.base.stored import Stored
@@ -15,7 +15,7 @@ MEMO_FIRST_BACKUP = "firstBackup"
 class OwnedRef(ClusterRef):
     """A reference to a managed cluster, with its owner's epoch."""
 
-    epoch: int = Field(0, exclude_if=lambda epoch: not epoch)
+    epoch: int = 0
     """The epoch that the sender knows; 0 if unknown, as in schedules written by 0.3.0."""
 
 
@@ -32,9 +32,9 @@ class BackupRequest(OwnedRef):
     """Why the backup is taken, e.g. `on schedule`."""
     purpose: BackupPurpose = BackupPurpose.REQUESTED
     """The default is for callers outside of wdrip. `ScheduledBackup` ignores it, and takes a routine one."""
-    requested_by: Text = Field("", exclude_if=lambda user: not user)
+    requested_by: Text = ""
     """Who requested the backup, for the cluster's history."""
-    full_drills: bool = Field(False, exclude_if=lambda wanted: not wanted)
+    full_drills: bool = False
     """True if the schedule must check for due full drills. Clusters without them skip that activity."""
 
     @property
@@ -64,7 +64,7 @@ class CopyRequest(BackupRequest):
 class VerifyResult(BaseModel):
     """The result of the `VerifyBackup` workflow."""
 
-    model_config = ConfigDict(extra="forbid", frozen=True)
+    model_config = ConfigDict(frozen=True)
 
     entry: BackupEntry
     """The backup's entry, with the new verification."""
@@ -75,7 +75,7 @@ class VerifyResult(BaseModel):
 class RetentionResult(BaseModel):
     """The dates of the backups that retention removed or skipped."""
 
-    model_config = ConfigDict(extra="forbid", frozen=True)
+    model_config = ConfigDict(frozen=True)
 
     removed: tuple[str, ...] = ()
     """Backups that the policy no longer needs."""
@@ -99,11 +99,11 @@ class UploadedSnapshot(Stored):
     """The encrypted file, if the snapshot was encrypted."""
     etags: dict[int, str]
     """The ETag of each part, by part number."""
-    spec: str = Field("", exclude_if=lambda spec: not spec)
+    spec: str = ""
     """The `names.TAG_SPEC` of the member's machine."""
-    lineage: str = Field("", exclude_if=lambda lineage: not lineage)
+    lineage: str = ""
     """etcd's newest checkpoints at the snapshot; empty without continuous backup."""
-    trust_serial: int = Field(default=0, exclude_if=lambda serial: not serial)
+    trust_serial: int = 0
     """The cluster's `Trust.serial` at `taken_at`."""
 
     @property
@@ -124,7 +124,7 @@ class BackupClaim(Stored):
     """When the snapshot was first requested from that machine. The snapshot is not older than this."""
     upload_id: str = ""
     """The multipart upload of that machine's snapshot."""
-    trust_serial: int = Field(default=0, exclude_if=lambda serial: not serial)
+    trust_serial: int = 0
     """The cluster's `Trust.serial` at `taken_at`."""
     sent: UploadedSnapshot | None = None
     """Set when all parts are uploaded. The machine is then no longer needed."""

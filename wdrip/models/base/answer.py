@@ -10,9 +10,9 @@ _Answer = TypeVar("_Answer", bound=BaseModel)
 
 
 def read_answer(model: type[_Answer], content: bytes) -> _Answer:
-    """Parse a response, ignoring unknown fields. Raises PermanentError if the known fields are invalid."""
+    """Parse a response. Raises PermanentError, with the remedy, if it is invalid."""
     try:
-        return model.model_validate_json(content, extra="ignore")
+        return model.model_validate_json(content)
     except ValidationError as error:
         first = error.errors(include_url=False, include_input=False, include_context=False)[0]
     field = ".".join(str(part) for part in first["loc"])

@@ -3,7 +3,7 @@
 from pydantic import AwareDatetime, BaseModel, ConfigDict, Field
 
 from wdrip.models.base.text import Text
-from wdrip.models.cluster.reference import ClusterRef
+from wdrip.models.cluster.reference import ClusterAnswer
 from wdrip.models.reconcile.memory import Outcome
 
 MAX_OPERATIONS = 100
@@ -16,7 +16,7 @@ CLUSTER_AND_BACKUPS = "the cluster and its backups"
 class Operation(BaseModel):
     """One thing that wdrip did, or that a user requested."""
 
-    model_config = ConfigDict(extra="forbid", frozen=True)
+    model_config = ConfigDict(frozen=True)
 
     what: Text
     """The kind of step, e.g. `JoinEtcd`, or of request, e.g. `scale`."""
@@ -28,11 +28,11 @@ class Operation(BaseModel):
     outcome: Outcome
     detail: Text = ""
     """Why it failed, or what it could not do; otherwise empty."""
-    by: Text = Field("", exclude_if=lambda by: not by)
+    by: Text = ""
     """Who requested or approved it; empty if wdrip decided on it."""
 
 
-class Operations(ClusterRef):
+class Operations(ClusterAnswer):
     """Result of the `operations` query, oldest first."""
 
     operations: list[Operation] = Field(default_factory=list)

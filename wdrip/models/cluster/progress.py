@@ -9,7 +9,7 @@ from wdrip.models.api.conditions import NEEDS_USER, Meanwhile, Reason
 from wdrip.models.base.text import Text
 from wdrip.models.change_state.change import Change, ChangePhase
 from wdrip.models.cluster.record import Phase
-from wdrip.models.cluster.reference import ClusterRef
+from wdrip.models.cluster.reference import ClusterAnswer
 from wdrip.models.reconcile.pause import Pause
 
 _SHOWN_FOR = timedelta(minutes=10)
@@ -29,7 +29,7 @@ class StepStatus(StrEnum):
 class Step(BaseModel):
     """One step of an operation."""
 
-    model_config = ConfigDict(extra="forbid", validate_assignment=True)
+    model_config = ConfigDict(validate_assignment=True)
 
     name: str
     """A short, stable identifier, e.g. `etcd`."""
@@ -95,7 +95,7 @@ def describe_wait(waiting_for: str, *, of_step: bool) -> str:
     return f"waits for {waiting_for}" if of_step else f"waits: {waiting_for}"
 
 
-class Progress(ClusterRef):
+class Progress(ClusterAnswer):
     """Result of the `progress` query: the state of the current operation."""
 
     model_config = ConfigDict(validate_assignment=True)
@@ -120,9 +120,9 @@ class Progress(ClusterRef):
     failure: Text = ""
     """Why the operation failed; empty if it has not."""
     stack_id: str = ""
-    pause: Pause | None = Field(default=None, exclude_if=lambda pause: pause is None)
+    pause: Pause | None = None
     """None unless the cluster is paused."""
-    change: ChangeProgress | None = Field(default=None, exclude_if=lambda change: change is None)
+    change: ChangeProgress | None = None
     """The change that is running or has just ended."""
 
     @property

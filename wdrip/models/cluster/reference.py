@@ -40,6 +40,12 @@ class ClusterRef(ClusterContext):
     """Identifies the cluster, even if others have the same name."""
 
 
+class ClusterAnswer(ClusterRef):
+    """An answer about a cluster. Unlike a request, it may have unknown fields, from a newer worker."""
+
+    model_config = ConfigDict(extra="ignore")
+
+
 @dataclass(frozen=True)
 class ListedCluster:
     """The search attributes and the memo of a cluster's workflow. Unset values are empty."""

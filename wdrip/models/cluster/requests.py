@@ -17,8 +17,8 @@ MAX_MANIFESTS_BYTES = 400_000
 """The size limit of `CreateRequest.manifests` as JSON. Temporal warns about payloads above 512 KiB."""
 
 
-def _dump_without_defaults(config: ClusterConfig) -> dict[str, object]:
-    """Return only what the user wrote: an older worker rejects options that it does not know."""
+def _dump_named(config: ClusterConfig) -> dict[str, object]:
+    """Return only what the user wrote. The worker checks it as a file, in which some keys exclude others."""
     return config.model_dump(mode="json", exclude_unset=True)
 
 
@@ -28,9 +28,7 @@ class CreateRequest(ClusterContext):
     model_config = ConfigDict(hide_input_in_errors=True)
 
     config: Annotated[
-        ClusterConfig,
-        BeforeValidator(validate_as_user_input(ClusterConfig)),
-        PlainSerializer(_dump_without_defaults),
+        ClusterConfig, BeforeValidator(validate_as_user_input(ClusterConfig)), PlainSerializer(_dump_named)
     ]
     """The cluster's configuration without the kubeadm token."""
     provider: str
@@ -38,12 +36,12 @@ class CreateRequest(ClusterContext):
     bucket."""
     token_reference: str | None = None
     """Bucket key of the encrypted kubeadm token. If None, the worker generates a token."""
-    manifests_reference: str | None = Field(default=None, exclude_if=lambda value: value is None)
-    """Bucket key of the user's encrypted manifests. Omitted if None, because older workers reject it."""
-    manifests: list[dict[str, Any]] = Field(default_factory=list, exclude_if=lambda objects: not objects)
+    manifests_reference: str | None = None
+    """Bucket key of the user's encrypted manifests."""
+    manifests: list[dict[str, Any]] = Field(default_factory=list)
     """Kubernetes objects to apply once, for callers that cannot upload encrypted manifests. They enter the
     workflow's history, so Secrets are rejected."""
-    setup_reference: str | None = Field(default=None, exclude_if=lambda value: value is None)
+    setup_reference: str | None = None
     """Bucket key of the encrypted content of the new revisions in `nodeSetup`."""
     keep_on_failure: bool = False
     """Preserve the resources of a failed or cancelled create for inspection. They continue to cost money."""
@@ -89,8 +87,6 @@ class AdoptRequest(ClusterRef):
 
 class Accepted(BaseModel):
     """Result of an accepted update."""
-
-    model_config = ConfigDict(extra="forbid")
 
     cluster: str
     operation: str

@@ -8,7 +8,7 @@ from pydantic import AwareDatetime, BaseModel, ConfigDict, Field
 from wdrip.models.api.conditions import Reason
 from wdrip.models.base.event_kind import EventKind
 from wdrip.models.base.text import Text
-from wdrip.models.base.workflow_state import WorkflowState
+from wdrip.models.base.workflow_state import Compact
 from wdrip.models.events.event import Event
 
 PATIENCE = timedelta(minutes=5)
@@ -44,17 +44,17 @@ def rate_severity(reason: str) -> int:
     return 1 if reason in _DEGRADED else 0
 
 
-class Problem(WorkflowState):
+class Problem(Compact):
     """Something that is wrong with a cluster now. For the fields, see `Event`."""
 
     kind: EventKind
     reason: str
     message: Text
-    subject: Text = Field("", exclude_if=lambda subject: not subject)
+    subject: Text = ""
     """A cluster has one problem of each kind and subject."""
-    detail: Text = Field("", exclude_if=lambda detail: not detail)
-    until: AwareDatetime | None = Field(None, exclude_if=lambda until: until is None)
-    urgent: bool = Field(False, exclude_if=lambda urgent: not urgent)
+    detail: Text = ""
+    until: AwareDatetime | None = None
+    urgent: bool = False
     """True to announce the problem at once, and again whenever its reason changes."""
 
 

@@ -11,6 +11,13 @@ _CLAIMS, _IDS = TypeAdapter(dict[str, list[str]]), TypeAdapter(list[str])
 _UNELECTED = re.compile(r"(\S+) does not use its leader lease")
 
 
+def migrate_stored_memory(stored: Any) -> Any:
+    """Migrate the document in the bucket, which had no format until 0.6.0."""
+    if isinstance(stored, dict) and "format" not in stored:
+        return {**stored, "memory": migrate_memory(stored.get("memory"))}
+    return stored
+
+
 def migrate_memory(stored: Any) -> Any:
     if not isinstance(stored, dict):
         return stored

@@ -100,7 +100,7 @@ class FoundBackup(_Model):
     """Why newer backups are not used, and which kinds could not be read."""
     doubts: tuple[Text, ...] = ()
     """Why this state may be older than the one that was asked for, or wrong."""
-    whole_dump: ObjectDump | None = Field(None, exclude_if=lambda dump: dump is None)
+    whole_dump: ObjectDump | None = None
     """The same backup with all namespaces, if a restore must look for dependents outside of `dump`."""
 
     @property

@@ -32,7 +32,7 @@ class DiffRequest(OwnedRef):
     """The date of the backup; empty for the newest good one that has the selected objects."""
     namespace: str = ""
     """Empty selects all namespaces and the cluster-scoped objects."""
-    at: datetime | None = Field(None, exclude_if=lambda at: at is None)
+    at: datetime | None = None
     """A point in time, instead of `date`. A time without a zone is in UTC."""
 
     @field_validator("at")
@@ -91,10 +91,9 @@ class RestoreRequest(FindRequest):
     allow_shared_resources: bool = False
     """Restore load balancers and cloud volumes of a `source` that still runs."""
     requested_by: Text = ""
-    # Omitted when unset, because an older worker rejects unknown fields.
     wait_seconds: float = Field(0, exclude_if=lambda seconds: not seconds)
     """How long to wait for the selected workloads to become Ready. With 0, they are only checked."""
-    cascade: bool = Field(default=False, exclude_if=lambda cascade: not cascade)
+    cascade: bool = False
     """Also restore what the deletion of the selected objects took with it: `cascade` of the plan."""
 
     @property

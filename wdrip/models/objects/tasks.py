@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from pydantic import BaseModel, ConfigDict, Field
+from pydantic import BaseModel, ConfigDict
 
 from wdrip.errors import InvalidInput
 from wdrip.models.backup.timeline import PointInTime
@@ -30,18 +30,18 @@ class BackupSearch(_Model):
     """The oldest and newest dates of the backups beyond the search limit, if there are any."""
     dump: DumpRequest
     """The request for the objects to read from each backup."""
-    is_continuous: bool = Field(default=False, exclude_if=lambda is_continuous: not is_continuous)
+    is_continuous: bool = False
     """True if the cluster records deltas."""
-    point: PointInTime | None = Field(None, exclude_if=lambda point: point is None)
-    earlier_points: tuple[PointInTime, ...] = Field((), exclude_if=lambda points: not points)
+    point: PointInTime | None = None
+    earlier_points: tuple[PointInTime, ...] = ()
     """The states to open after `point`, if the deletion may have begun earlier than the deltas show."""
-    dates_before_point: int = Field(0, exclude_if=lambda count: not count)
+    dates_before_point: int = 0
     """How many of `dates` are opened before `point`."""
-    notes: tuple[Text, ...] = Field((), exclude_if=lambda notes: not notes)
+    notes: tuple[Text, ...] = ()
     """What the user should know if `point` is used; without a point, why there is none."""
     doubt: Text = ""
     """Why the deltas could not be searched, although they may have a newer state than the snapshots."""
-    is_partial: bool = Field(default=False, exclude_if=lambda is_partial: not is_partial)
+    is_partial: bool = False
     """True if `point` precedes a deletion that was found without reading the older deltas."""
 
     @property

@@ -10,7 +10,7 @@ from wdrip.models.observation.workload import Selector
 
 
 class _Model(BaseModel):
-    model_config = ConfigDict(extra="forbid", frozen=True)
+    model_config = ConfigDict(frozen=True)
 
 
 class Addon(_Model):

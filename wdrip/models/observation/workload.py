@@ -288,7 +288,7 @@ class PoolObservation(_Model):
     """By Node name; an unlisted Node has no pods to evict. May be empty if the pool cannot shrink."""
     refusal: Text = ""
     """Why no instance type suits the spec (see `planning/pools/instance_types`); empty if one does."""
-    is_refused: bool = Field(False, exclude_if=lambda refused: not refused)
+    is_refused: bool = False
     """True if no machine can be launched from the spec, for that or any other reason."""
     instance_type: str = ""
     """The instance type of new machines."""

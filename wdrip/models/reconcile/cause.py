@@ -6,11 +6,9 @@ from dataclasses import replace
 from enum import StrEnum
 from typing import Self
 
-from pydantic import Field
-
 from wdrip.models.base.refusal import Refusal, find_refusal
 from wdrip.models.base.text import truncate, truncate_bytes
-from wdrip.models.base.workflow_state import WorkflowState
+from wdrip.models.base.workflow_state import Compact
 
 _MAX_QUOTE_BYTES = 253
 """The limit of a refuser's name and of its message. No Kubernetes object has a longer name."""
@@ -48,28 +46,28 @@ _UNRESPONSIVE = re.compile(
 """How the activities word that a machine takes no commands."""
 
 
-class Cause(WorkflowState):
+class Cause(Compact):
     """Why an attempt failed, or left a part of its work undone."""
 
-    refusal: Refusal | None = Field(None, exclude_if=lambda refusal: refusal is None)
+    refusal: Refusal | None = None
     """The webhook, policy, quota or RBAC rule that rejected a request."""
-    fingerprint: str = Field("", exclude_if=lambda fingerprint: not fingerprint)
+    fingerprint: str = ""
     """Equal for errors that differ only in ids, addresses and times."""
-    unelected: tuple[str, ...] = Field((), exclude_if=lambda names: not names)
+    unelected: tuple[str, ...] = ()
     """The components that were not restarted, because they run without leader election."""
-    held: bool = Field(False, exclude_if=lambda held: not held)
+    held: bool = False
     """True if the machine was not deleted, because the step found local volumes that the pass had missed."""
-    workloads: bool = Field(False, exclude_if=lambda workloads: not workloads)
+    workloads: bool = False
     """True if the machine was not deleted, because its pods could not run elsewhere."""
-    starting: bool = Field(False, exclude_if=lambda starting: not starting)
+    starting: bool = False
     """With `workloads`: true if its pods can move once a replica that is still starting is Ready."""
-    setup: bool = Field(False, exclude_if=lambda setup: not setup)
+    setup: bool = False
     """True if a file or a command of `nodeSetup` failed. The machine's Node may be Ready all the same."""
-    reclaimed: bool = Field(False, exclude_if=lambda reclaimed: not reclaimed)
+    reclaimed: bool = False
     """True if the machine was drained because ECS reclaims it."""
-    denial: str = Field("", exclude_if=lambda denial: not denial)
-    """A `Denial`, of this or another version; empty if the cloud denied nothing."""
-    unresponsive: bool = Field(False, exclude_if=lambda unresponsive: not unresponsive)
+    denial: str = ""
+    """A `Denial`; empty if the cloud denied nothing."""
+    unresponsive: bool = False
     """True if the machine took no commands."""
 
     @classmethod

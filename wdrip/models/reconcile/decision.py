@@ -7,6 +7,7 @@ from pydantic import AwareDatetime, BaseModel, ConfigDict, Field
 
 from wdrip.models.api.conditions import NEEDS_USER, Meanwhile, Reason
 from wdrip.models.base.text import Text
+from wdrip.models.base.workflow_state import Compact
 from wdrip.models.change_state.template import Template
 from wdrip.models.reconcile.step_kind import StepKind
 
@@ -15,7 +16,7 @@ class _Model(BaseModel):
     model_config = ConfigDict(extra="forbid", frozen=True)
 
 
-class Launch(_Model):
+class Launch(Compact):
     """A machine to launch, or one that exists and must still get a Ready Node."""
 
     node_pool: str = ""
@@ -24,17 +25,17 @@ class Launch(_Model):
     """Set if the worker exists already, because the step that launched it was interrupted."""
     zone_id: str
     """The preferred zone; a worker is launched in another zone of its pool if this one has no stock."""
-    only_here: bool = Field(False, exclude_if=lambda only: not only)
+    only_here: bool = False
     """True if a worker in another zone would not help: the pods can run only in this one."""
-    rollout: bool = Field(False, exclude_if=lambda rollout: not rollout)
+    rollout: bool = False
     """True during a rollout: the launch then fails unless a pod on the machine reaches a Service by name."""
-    replaces: str = Field("", exclude_if=lambda replaces: not replaces)
+    replaces: str = ""
     """The instance id of the machine for which this one is launched, and which is removed afterwards."""
-    reclaim: bool = Field(False, exclude_if=lambda reclaim: not reclaim)
+    reclaim: bool = False
     """True if ECS is reclaiming that machine. It gets one replacement, however often this launch is made."""
 
 
-class Target(_Model):
+class Target(Compact):
     """What a step acts on. Each kind of step sets only the fields that it needs."""
 
     instance_id: str = ""
@@ -47,22 +48,22 @@ class Target(_Model):
     instance_ids: tuple[str, ...] = ()
     launches: tuple[Launch, ...] = ()
     desired: int | None = None
-    heirs: tuple[str, ...] = Field((), exclude_if=lambda heirs: not heirs)
+    heirs: tuple[str, ...] = ()
     """The replacement Nodes, in the order of `instance_ids`. Each inherits the old Node's user-set labels."""
-    rollout: bool = Field(False, exclude_if=lambda rollout: not rollout)
+    rollout: bool = False
     """True if `instance_ids` are removed only because they are outdated."""
-    ignores_pinned: bool = Field(False, exclude_if=lambda ignores: not ignores)
+    ignores_pinned: bool = False
     """True if the drain proceeds although some pods can run on no other Node. See `Change.ignores_nodes`."""
-    held_for: str = Field("", exclude_if=lambda volumes: not volumes)
+    held_for: str = ""
     """The value of `names.TAG_HELD` for a master that is held instead of deleted. The planner passes it
     because it also remembers volumes whose pods are gone, which the step could not find."""
-    watched: bool = Field(False, exclude_if=lambda watched: not watched)
+    watched: bool = False
     """True if the removal is not urgent, and proceeds only while the evicted pods become Ready elsewhere."""
-    spare: bool = Field(False, exclude_if=lambda spare: not spare)
+    spare: bool = False
     """True if `instance_ids` are given up for a machine in a volume's zone. Protected ones then stay."""
-    optional_setup: tuple[str, ...] = Field((), exclude_if=lambda masters: not masters)
+    optional_setup: tuple[str, ...] = ()
     """The instance ids of the masters that join even if their set-up fails."""
-    stage: str = Field("", exclude_if=lambda stage: not stage)
+    stage: str = ""
     """See `Change.position`."""
 
     @property
@@ -81,11 +82,11 @@ class Act(_Model):
     """Why the step is needed, for users."""
     group: str = ""
     """See `Attempt.group`."""
-    seconds: int | None = Field(None, exclude_if=lambda seconds: seconds is None)
+    seconds: int | None = None
     """The step's timeout; None: the default of its kind."""
-    title: Text = Field("", exclude_if=lambda title: not title)
+    title: Text = ""
     """What the step does, for users; empty: the title of its kind."""
-    template: Template | None = Field(None, exclude_if=lambda template: template is None)
+    template: Template | None = None
     """See `StepKind.STOP_CHANGE`."""
 
     @property
@@ -97,16 +98,14 @@ class Act(_Model):
 class Wait(_Model):
     """There is something to do, but not now."""
 
-    model_config = ConfigDict(validate_by_name=True, serialize_by_alias=True)
-
     kind: Literal["wait"] = "wait"
-    message: Text = Field(alias="reason")
-    """What wdrip waits for, or what the user must do. The aliases are the names in recorded histories."""
+    message: Text
+    """What wdrip waits for, or what the user must do."""
     until: AwareDatetime | None = None
     """When to observe again at the latest; None: when something changes."""
-    reason_code: str = Field(default=Reason.WAITING.value, alias="condition")
-    """A `Reason`, of this or another version."""
-    subject: str = Field(default="", exclude_if=lambda subject: not subject)
+    reason_code: str = Reason.WAITING.value
+    """A `Reason`."""
+    subject: str = ""
     """For `MachineHeld`, the instance id: each held machine has a notification of its own."""
 
     @property

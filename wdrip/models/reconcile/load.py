@@ -2,7 +2,7 @@
 
 from enum import StrEnum
 
-from pydantic import AwareDatetime, Field
+from pydantic import AwareDatetime
 
 from wdrip.models.base.workflow_state import WorkflowState
 
@@ -57,7 +57,7 @@ class MasterLoad(WorkflowState):
 
     requested: AwareDatetime
     """The latest measurement."""
-    invocation: str = Field("", exclude_if=lambda invocation: not invocation)
+    invocation: str = ""
     """Its invocation id in Cloud Assistant, until it has ended."""
     checked: AwareDatetime | None = None
     """The latest measurement that was read, with or without a result."""

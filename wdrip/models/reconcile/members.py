@@ -3,8 +3,6 @@
 from enum import StrEnum
 from typing import NamedTuple
 
-from pydantic import Field
-
 from wdrip.models.base.workflow_state import WorkflowState
 
 
@@ -42,7 +40,7 @@ class EtcdMember(WorkflowState):
     corrupt: bool = False
     """True if it reports the CORRUPT alarm: etcd rejects writes. All members report it, whichever is corrupt.
     """
-    corrupt_ids: tuple[str, ...] = Field(default=(), exclude_if=lambda ids: not ids)
+    corrupt_ids: tuple[str, ...] = ()
     """The members that its CORRUPT alarms name. The id is `0` if etcd cannot tell whose data is wrong."""
     data_missing: bool = False
     """True if its machine was checked and lacks the data directory, so the member can never return."""

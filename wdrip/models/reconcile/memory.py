@@ -10,7 +10,7 @@ from pydantic import AwareDatetime, Field
 from wdrip.models.base.log_reference import REFERENCE
 from wdrip.models.base.refusal import Refusal
 from wdrip.models.base.text import Text
-from wdrip.models.base.workflow_state import WorkflowState
+from wdrip.models.base.workflow_state import Compact, WorkflowState
 from wdrip.models.reconcile.cause import Cause
 from wdrip.models.reconcile.dependents import Dependents
 from wdrip.models.reconcile.load import MasterLoad
@@ -71,7 +71,7 @@ class Resize(WorkflowState):
     after: int
 
 
-class Attempt(WorkflowState):
+class Attempt(Compact):
     """One run of a step on one subject."""
 
     subject: Text
@@ -91,22 +91,22 @@ class Attempt(WorkflowState):
     not_deletable: bool = False
     """True if deleting the machine was rejected. It still counts towards the scale-down, so no other machine
     is removed in its place."""
-    over_quota: bool = Field(False, exclude_if=lambda over: not over)
+    over_quota: bool = False
     """True if it failed because a quota of the account is used up."""
-    only_in: Text = Field("", exclude_if=lambda zone: not zone)
+    only_in: Text = ""
     """The zone that had no stock for pods that can run only there; otherwise empty. Other zones may have
     stock."""
-    resize: Resize | None = Field(None, exclude_if=lambda resize: resize is None)
+    resize: Resize | None = None
     """What the step wrote, so that wdrip notices when another client reverts it."""
-    rollout: bool = Field(False, exclude_if=lambda rollout: not rollout)
+    rollout: bool = False
     """See `Launch.rollout`."""
-    replaces: str = Field("", exclude_if=lambda replaces: not replaces)
+    replaces: str = ""
     """See `Launch.replaces`."""
-    vacated_zone: str = Field("", exclude_if=lambda zone: not zone)
+    vacated_zone: str = ""
     """The zone in which a removed machine must still be replaced, because volumes can be used only there."""
-    vacated: bool = Field(False, exclude_if=lambda vacated: not vacated)
+    vacated: bool = False
     """True if a rollout has removed the machine before it had a replacement."""
-    launched: tuple[str, ...] = Field((), exclude_if=lambda launched: not launched)
+    launched: tuple[str, ...] = ()
     """The instance ids of the masters that were launched in the zone, even if the attempt failed later."""
 
     @property
@@ -166,7 +166,7 @@ class Reclaim(StrEnum):
     """Its drain and the launch of its replacement have ended, with or without success."""
 
 
-class KnownMachine(WorkflowState):
+class KnownMachine(Compact):
     """The last known facts of a machine, for when ECS does not list it or its tags are missing."""
 
     role: str = ""
@@ -176,14 +176,14 @@ class KnownMachine(WorkflowState):
     created: AwareDatetime
     seen: AwareDatetime
     """The last observation in which it existed."""
-    data_disks: int = Field(default=0, exclude_if=lambda count: not count)
-    spec: str = Field("", exclude_if=lambda spec: not spec)
+    data_disks: int = 0
+    spec: str = ""
     """See `MachineState.spec`."""
-    spot: bool = Field(False, exclude_if=lambda spot: not spot)
-    reclaim: Reclaim | None = Field(None, exclude_if=lambda reclaim: reclaim is None)
-    locked: bool = Field(False, exclude_if=lambda locked: not locked)
+    spot: bool = False
+    reclaim: Reclaim | None = None
+    locked: bool = False
     """True if ECS has locked it, e.g. for an overdue payment."""
-    unlocked: AwareDatetime | None = Field(None, exclude_if=lambda unlocked: unlocked is None)
+    unlocked: AwareDatetime | None = None
     """When its lock was seen to have ended; None if that was not within the last hour."""
 
 
@@ -193,7 +193,7 @@ class Stall(WorkflowState):
     at: AwareDatetime
     """`EvictedWorkloads.since` of their drain."""
     message: Text
-    may_retry: bool = Field(False, exclude_if=lambda may: not may)
+    may_retry: bool = False
     """True if another machine's failure may be the cause, so that the stall ends when the pods are Ready."""
 
 
@@ -233,13 +233,13 @@ class PoolMemory(WorkflowState):
     """How many machines it has that are not held."""
     ordered_removals: int | None = None
     """How many machines are above that limit because a user lowered it; None if that is unknown."""
-    unready_since: AwareDatetime | None = Field(None, exclude_if=lambda since: since is None)
+    unready_since: AwareDatetime | None = None
     """Since when the evicted workloads have had fewer Ready pods than before their drain."""
-    stall: Stall | None = Field(None, exclude_if=lambda stall: stall is None)
+    stall: Stall | None = None
     """The latest missed deadline. It stops the rollout even if the pods run again on the old machine."""
-    accepted: AcceptedSpec | None = Field(None, exclude_if=lambda accepted: accepted is None)
-    disk_zones: tuple[str, ...] = Field((), exclude_if=lambda zones: not zones)
-    spot_volumes: SpotVolumes | None = Field(None, exclude_if=lambda volumes: volumes is None)
+    accepted: AcceptedSpec | None = None
+    disk_zones: tuple[str, ...] = ()
+    spot_volumes: SpotVolumes | None = None
     """For these three, see `PoolObservation`."""
 
 
@@ -268,7 +268,7 @@ class Obstacle(WorkflowState):
     message: Text
     serious: bool = False
     """True if it makes the cluster unhealthy; otherwise `wdrip status` shows it as a note."""
-    denied: bool = Field(False, exclude_if=lambda denied: not denied)
+    denied: bool = False
     """True if a webhook or policy denied the write outright, so that a retry cannot hang."""
 
 
@@ -277,7 +277,7 @@ class ActionNeeded(WorkflowState):
 
     reason: str
     message: Text
-    subject: Text = Field("", exclude_if=lambda subject: not subject)
+    subject: Text = ""
 
 
 class Memory(WorkflowState):
@@ -292,7 +292,7 @@ class Memory(WorkflowState):
     Node, it has lost it."""
     masters_scaled_from: int = 0
     """The MasterSet's `replicas` before the running scale-down, else its current value; 0 if unknown."""
-    masters_reached: int = Field(0, exclude_if=lambda count: not count)
+    masters_reached: int = 0
     """How many of the desired masters the cluster has had; 0 if unknown. Further ones are a scale-up."""
     last_members: tuple[EtcdMember, ...] = ()
     """The last membership that could be read."""
@@ -323,7 +323,7 @@ class Memory(WorkflowState):
     """By name of the pool; None: not read yet."""
     unelected: tuple[str, ...] = ()
     """The components (kube-controller-manager, kube-scheduler) that a user runs without leader election."""
-    actions_needed: tuple[ActionNeeded, ...] = Field((), exclude_if=lambda actions: not actions)
+    actions_needed: tuple[ActionNeeded, ...] = ()
     """What needed a user at the last pass, for `wdrip status` and the metrics."""
     reported: str = ""
     """Digest of the last status."""
@@ -331,42 +331,42 @@ class Memory(WorkflowState):
     """The cluster's pause at the last pass."""
     paused_machines: tuple[str, ...] = ()
     """Instance ids of the machines whose Nodes were last seen with `names.ANNOTATION_PAUSED`."""
-    paused_unlisted: tuple[str, ...] = Field((), exclude_if=lambda unlisted: not unlisted)
+    paused_unlisted: tuple[str, ...] = ()
     """The same for the machines that ECS omits. They may be replaced, but are paused again if they return."""
-    held: tuple[str, ...] = Field((), exclude_if=lambda held: not held)
+    held: tuple[str, ...] = ()
     """Instance ids of the broken worker nodes that stay because of their local volumes, oldest hold first."""
-    lost_volumes: tuple[str, ...] = Field((), exclude_if=lambda lost: not lost)
+    lost_volumes: tuple[str, ...] = ()
     """Instance ids of the worker nodes whose PersistentVolumes etcd may have lost, until they work again."""
-    unseen_since_recovery: tuple[str, ...] = Field((), exclude_if=lambda unseen: not unseen)
+    unseen_since_recovery: tuple[str, ...] = ()
     """Instance ids of the worker nodes that have not worked since a recovery. Their volumes may be newer than
     the backup."""
-    empty_machines: tuple[str, ...] = Field((), exclude_if=lambda empty: not empty)
+    empty_machines: tuple[str, ...] = ()
     """Instance ids of the machines whose Nodes were last observed NotReady, and without local volumes."""
-    failed_rejoins: tuple[str, ...] = Field((), exclude_if=lambda failed: not failed)
+    failed_rejoins: tuple[str, ...] = ()
     """Instance ids of the worker nodes with data disks that failed to join with a new system disk."""
     local_data: dict[str, tuple[LocalVolume, ...]] = Field(default_factory=dict)
     """What was last seen on each machine, by Node name. It outlasts pods, Nodes and recoveries. A machine
     that was seen without data has an empty entry."""
     survey: Survey = Survey()
-    lost_nodes: tuple[str, ...] = Field((), exclude_if=lambda lost: not lost)
+    lost_nodes: tuple[str, ...] = ()
     """Instance ids of known machines without a Node that no user is known to have deleted: wdrip deleted
     it because the machine seemed gone, it disappeared together with many others, or a backup lacked it."""
-    registrations: dict[str, AwareDatetime] = Field(default_factory=dict, exclude_if=lambda times: not times)
+    registrations: dict[str, AwareDatetime] = Field(default_factory=dict)
     """The creation time of each machine's Node when the Nodes were last read, by instance id."""
     resumed: dict[str, AwareDatetime] = Field(default_factory=dict)
     """When pauses ended within the last hour, by instance id; the cluster's has the empty key."""
-    system_events: SystemEvents | None = Field(None, exclude_if=lambda events: events is None)
+    system_events: SystemEvents | None = None
     """The maintenance that the cloud plans; None: not read yet."""
-    shortfalls: dict[str, Shortfall] = Field(default_factory=dict, exclude_if=lambda groups: not groups)
+    shortfalls: dict[str, Shortfall] = Field(default_factory=dict)
     """The masters and the pools that are short of their declared state, by `Attempt.group`."""
-    loads: dict[str, MasterLoad] = Field(default_factory=dict, exclude_if=lambda loads: not loads)
+    loads: dict[str, MasterLoad] = Field(default_factory=dict)
     """By instance id, for the masters whose CPU load was measured recently."""
-    network_check: NetworkCheck | None = Field(None, exclude_if=lambda check: check is None)
+    network_check: NetworkCheck | None = None
     """None until a worker node has probed the pod network."""
-    credentials: str = Field("", exclude_if=lambda digest: not digest)
+    credentials: str = ""
     """A digest of the access key's id and the source of credentials, to notice when they are replaced."""
-    credentials_changed: AwareDatetime | None = Field(None, exclude_if=lambda changed: changed is None)
-    dependents: Dependents | None = Field(None, exclude_if=lambda dependents: dependents is None)
+    credentials_changed: AwareDatetime | None = None
+    dependents: Dependents | None = None
     """None unless a rotation of the CAs and keys waits for the user."""
 
     def recall_data(self, node: str) -> NodeData:

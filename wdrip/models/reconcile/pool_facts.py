@@ -1,6 +1,6 @@
 """The facts about a pool that one observation passes to the next, through the memory."""
 
-from pydantic import AwareDatetime, Field
+from pydantic import AwareDatetime
 
 from wdrip.models.base.workflow_state import WorkflowState
 
@@ -23,9 +23,9 @@ class SpotVolume(WorkflowState):
     """`namespace/name` of its PersistentVolumeClaim; empty for a pod's own hostPath, which `name` has."""
     created: AwareDatetime | None = None
     """Tells it from a later volume of the same name."""
-    by_mount: bool = Field(False, exclude_if=lambda by_mount: not by_mount)
+    by_mount: bool = False
     """See `LocalVolume.by_mount`."""
-    lost: AwareDatetime | None = Field(None, exclude_if=lambda lost: lost is None)
+    lost: AwareDatetime | None = None
     """When wdrip noticed that the machine is gone; None while it exists."""
 
 

@@ -1,6 +1,6 @@
 """How close a part of a cluster has come to its declared state, and when."""
 
-from pydantic import AwareDatetime, Field
+from pydantic import AwareDatetime
 
 from wdrip.models.base.text import Text
 from wdrip.models.base.workflow_state import WorkflowState
@@ -19,7 +19,7 @@ class Shortfall(WorkflowState):
     """The declared state: the number of machines, and a value that changes with everything else."""
     distance: int | None = None
     """The fewest changes that have been left to reach that state; None if they could never be counted."""
-    leftover: int = Field(0, exclude_if=lambda leftover: not leftover)
+    leftover: int = 0
     """How much had to go at the last observation, such as outdated machines."""
-    remedy: Text = Field("", exclude_if=lambda remedy: not remedy)
+    remedy: Text = ""
     """What a user can do; empty unless it has stalled."""

@@ -1,12 +1,12 @@
 """A cluster's `Memory` as stored in the bucket. It grows with the cluster, so it stays out of the history."""
 
 from datetime import datetime, timedelta
-from typing import Annotated
+from typing import Any
 
-from pydantic import AwareDatetime, BeforeValidator, ConfigDict
+from pydantic import AwareDatetime, ConfigDict, model_validator
 
-from wdrip.models.base.stored import Stored
-from wdrip.models.migrations.memory import migrate_memory
+from wdrip.models.base.stored import STORAGE_FORMAT, Stored
+from wdrip.models.migrations.memory import migrate_stored_memory
 from wdrip.models.reconcile.memory import Memory
 
 REWRITE_AFTER = timedelta(minutes=10)
@@ -24,7 +24,13 @@ class StoredMemory(Stored):
     """Incremented at each write, so that a reader can detect a stale copy."""
     at: AwareDatetime
     """The last observation, by the worker's clock."""
-    memory: Annotated[Memory, BeforeValidator(migrate_memory)]
+    memory: Memory
+    format: int = STORAGE_FORMAT
+
+    @model_validator(mode="before")
+    @classmethod
+    def _migrate(cls, stored: Any) -> Any:
+        return migrate_stored_memory(stored)
 
     def is_due(self, memory: Memory, at: datetime) -> bool:
         """True if the stored memory must be overwritten with `memory`, which was observed at `at`."""

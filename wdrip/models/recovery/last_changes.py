@@ -22,7 +22,7 @@ class OldMember(NamedTuple):
 class LastChanges(BaseModel):
     """The state that the new master's etcd has reached, and the old masters that were asked for it."""
 
-    model_config = ConfigDict(extra="forbid", frozen=True)
+    model_config = ConfigDict(frozen=True)
 
     revision: int
     """A revision of the old etcd."""

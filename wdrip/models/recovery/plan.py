@@ -2,8 +2,10 @@
 
 from datetime import datetime
 from enum import StrEnum
+from functools import partial
+from typing import Annotated
 
-from pydantic import AwareDatetime, BaseModel, ConfigDict, Field
+from pydantic import AwareDatetime, BaseModel, BeforeValidator, ConfigDict, Field
 
 from wdrip.errors import InvalidInput
 from wdrip.models.backup.index import BackupEntry, Date
@@ -13,7 +15,7 @@ from wdrip.models.base.text import Text, truncate
 from wdrip.models.change_state.change import ChangeStage
 from wdrip.models.change_state.template import Template
 from wdrip.models.cluster.record import ClusterRecord
-from wdrip.models.cluster.reference import ClusterRef
+from wdrip.models.cluster.reference import ClusterAnswer, ClusterRef
 from wdrip.models.config.manifests import Addons
 from wdrip.models.config.node_setup import NodeSetup
 from wdrip.models.config.software import Kubernetes
@@ -34,7 +36,7 @@ MAY_TRUST_RETIRED = (
 
 
 class _Model(BaseModel):
-    model_config = ConfigDict(extra="forbid", frozen=True)
+    model_config = ConfigDict(frozen=True)
 
 
 class Stage(StrEnum):
@@ -120,13 +122,13 @@ class RecoveredSettings(_Model):
     kubernetes: Kubernetes
     addons: Addons
     addon_packages: tuple[str, ...]
-    template: Template | None = Field(None, exclude_if=lambda template: template is None)
+    template: Template | None = None
     """The package and configuration to recover with, if they may differ from the record. Applied first."""
-    follow_up: tuple[ChangeStage, ...] = Field((), exclude_if=lambda stages: not stages)
+    follow_up: tuple[ChangeStage, ...] = ()
     """The stages of a change that must run after the recovery, because the backup predates them."""
-    written: Template | None = Field(None, exclude_if=lambda template: template is None)
+    written: Template | None = None
     """The `origin` of the follow-up change, if the restored ConfigMaps were written for other settings."""
-    node_setup: NodeSetup | None = Field(None, exclude_if=lambda setup: setup is None)
+    node_setup: NodeSetup | None = None
     """The set-ups, if another cluster's backup adds to the target's own."""
 
     def applied_to(self, record: ClusterRecord) -> ClusterRecord:
@@ -144,7 +146,7 @@ class RecoveryPlan(_Model):
     """The cluster whose infrastructure is used."""
     source: str
     """The cluster whose objects and identity are restored; the same as `target` for a recovery in place."""
-    earlier: bool = Field(False, exclude_if=lambda earlier: not earlier)
+    earlier: bool = False
     """True if the source is a deleted cluster whose name has been reused."""
     backup: BackupEntry
     fallbacks: tuple[str, ...] = ()
@@ -165,13 +167,12 @@ class RecoveryPlan(_Model):
     """True if a lost quorum is the only reason. The recovery then ends if the quorum returns before the first
     disruptive stage."""
     steps: tuple[Stage, ...]
-    # Omitted when unset: earlier versions reject a plan with the following fields, and could not run it.
-    settings: RecoveredSettings | None = Field(None, exclude_if=lambda settings: settings is None)
+    settings: RecoveredSettings | None = None
     """The recovered cluster's settings; None if its record stays unchanged."""
-    differences: tuple[Difference, ...] = Field((), exclude_if=lambda differences: not differences)
-    has_setup: bool = Field(False, exclude_if=lambda has_setup: not has_setup)
+    differences: tuple[Difference, ...] = ()
+    has_setup: bool = False
     """True if the new master gets `nodeSetup.all`."""
-    source_answers: bool = Field(False, exclude_if=lambda answers: not answers)
+    source_answers: bool = False
     """True if the backup is another cluster's, whose API server responded when this was planned."""
     local_volumes: tuple[Text, ...] = ()
     """Describes the local data for which old machines are held instead of deleted."""
@@ -179,7 +180,7 @@ class RecoveryPlan(_Model):
     """Identifies the volumes that `local_volumes` names, by instance id."""
     deletes_volumes: bool = False
     """True if the approval has included consent to the loss of `shown_volumes`."""
-    at: AwareDatetime | None = Field(default=None, exclude_if=lambda at: at is None)
+    at: AwareDatetime | None = None
     """The time that the user asked for, if any."""
     newest: bool = False
     """True if the newest state was asked for, and not a particular backup or time."""
@@ -198,11 +199,7 @@ class RecoveryPlan(_Model):
         return None if point is None else PointInTime.model_validate(point)
 
     def with_point(self, point: PointInTime) -> "RecoveryPlan":
-        """Return a copy of the plan that recovers to this point in time.
-
-        The point is stored inside `backup`, where earlier versions of wdrip accept an unknown field. They
-        must still be able to read the recovery offer after a lost quorum.
-        """
+        """Return a copy of the plan that recovers to this point in time. Clients read `backup.point`."""
         backup = self.backup.model_copy(update={"point": point.model_dump(mode="json")})  # type: ignore[model-update]
         return self.model_copy(update={"backup": backup})
 
@@ -305,12 +302,12 @@ class RecoverRequest(_Model, ClusterRef):
     date: Date | None = None
     """The backup's date; None for the newest state: a surviving etcd member's data, or else the newest good
     backup with its deltas."""
-    at: AwareDatetime | None = Field(default=None, exclude_if=lambda at: at is None)
+    at: AwareDatetime | None = None
     """The time whose state is recovered. It excludes `date`."""
     sizes: SizesChoice = SizesChoice.NOW
     consented: bool = False
     """Approved in advance (`--yes`): start at once, unless the plan has doubts."""
-    allow_shared_resources: bool = Field(False, exclude_if=lambda allowed: not allowed)
+    allow_shared_resources: bool = False
     """`consented` applies even if the source is still running; see `RecoveryPlan.check_sharing`."""
     delete_local_volumes: bool = False
     """`consented` also covers the loss of the local volumes that the plan names."""
@@ -333,10 +330,10 @@ class ApproveRequest(_Model, ClusterRef):
     """Input of the `approve` update, which starts the offered recovery."""
 
     offered: AwareDatetime | None = None
-    """`Offer.at` of the only offer that is approved. Earlier clients omit it, and are rejected."""
+    """`Offer.at` of the only offer that is approved. It is required."""
     restores: str
     """Date of the backup that was shown; no other backup is approved."""
-    allow_shared_resources: bool = Field(False, exclude_if=lambda allowed: not allowed)
+    allow_shared_resources: bool = False
     """Approve even if the source is still running; see `RecoveryPlan.check_sharing`."""
     delete_local_volumes: bool = False
     """Consent to the loss of the local volumes that the plan names. Without it, their machines are held."""
@@ -346,7 +343,10 @@ class ApproveRequest(_Model, ClusterRef):
 class Offer(_Model):
     """A recovery offer: a planned recovery that waits for approval, or is approved and queued."""
 
-    request: RecoverRequest
+    request: Annotated[
+        RecoverRequest, BeforeValidator(partial(RecoverRequest.model_validate, extra="ignore"))
+    ]
+    """Part of an answer here, so unknown fields are ignored."""
     plan: RecoveryPlan
     at: AwareDatetime
     """When it was planned."""
@@ -354,11 +354,11 @@ class Offer(_Model):
     """Empty until it is approved."""
     backup_failure: Text = ""
     """Why the backup just before the offer failed; empty if it did not."""
-    change: str = Field("", exclude_if=lambda position: not position)
+    change: str = ""
     """The `Change.position` of the cluster's last change when it was planned."""
 
 
-class OfferResponse(_Model, ClusterRef):
+class OfferResponse(_Model, ClusterAnswer):
     """The response of the `recover` update and of the `offer` query."""
 
     offer: Offer | None = None
@@ -368,9 +368,6 @@ class OfferResponse(_Model, ClusterRef):
 
 class RestoredEtcd(_Model):
     """What the machine reports about the etcd that it restored and started."""
-
-    # The histories of running workflows contain a field that has been removed.
-    model_config = ConfigDict(extra="ignore")
 
     revision: int = Field(ge=1)
     live_keys: int = Field(ge=0)

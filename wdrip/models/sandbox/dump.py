@@ -2,7 +2,7 @@
 
 from datetime import timedelta
 
-from pydantic import AwareDatetime, BaseModel, ConfigDict, Field
+from pydantic import AwareDatetime, BaseModel, ConfigDict
 
 from wdrip.models.backup.timeline import PointInTime
 from wdrip.models.cluster.reference import ClusterRef
@@ -26,14 +26,14 @@ class DumpRequest(ClusterRef):
     """The cluster-scoped resources to add to a namespace's objects, by `ApiResource.name`."""
     exclude: tuple[str, ...] = ()
     """The resources to leave out, by `ApiResource.name`."""
-    point: PointInTime | None = Field(default=None, exclude_if=lambda point: point is None)
+    point: PointInTime | None = None
     """The point in time to open, whose base snapshot replaces `date`; None for the snapshot alone."""
 
 
 class ObjectDump(BaseModel):
     """Refers to a dump. `wdrip.store.dumps.open_dump` reads it."""
 
-    model_config = ConfigDict(extra="forbid", frozen=True)
+    model_config = ConfigDict(frozen=True)
 
     provider: str
     source: str
@@ -46,7 +46,7 @@ class ObjectDump(BaseModel):
     sha256: str
     """The hash of the encrypted dump. It authenticates the content, because the cipher does not."""
     size: int
-    point: PointInTime | None = Field(default=None, exclude_if=lambda point: point is None)
+    point: PointInTime | None = None
     """The point in time that was opened, if any. `taken_at` is then its time."""
 
 

@@ -113,8 +113,6 @@ class InitTask(NodeTask):
     """Start the control plane on its first machine."""
 
     outputs: InfrastructureOutputs
-    restored: bool = False
-    """Unused, but recorded histories contain it."""
 
 
 class ManifestsTask(BaseModel):

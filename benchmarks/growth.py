@@ -18,7 +18,8 @@ from localcloud.images import default_cache
 from tests.contract.releases import unpack
 from tests.e2e.live_cluster import JOINED_SECONDS, NAME, LiveCluster
 from tests.e2e.stack import Stack
-from wdrip.package import NEWEST_VERSION, build_package
+from wdrip.package import NEWEST_VERSION
+from wdrip.package.build import build_package
 
 _RELEASE = "90b5f5c8"
 """Version 0.5.0. With the current scripts, each improvement of them would also speed up the baseline."""

@@ -13,7 +13,8 @@ from tests.contract.releases import unpack
 from tests.e2e.bare import REPOSITORY, BareMachine
 from wdrip.nodes.launcher import launch
 from wdrip.nodes.operations import install_package
-from wdrip.package import NEWEST_VERSION, build_package
+from wdrip.package import NEWEST_VERSION
+from wdrip.package.build import build_package
 from wdrip.package.extract import extract_worker_archive
 from wdrip.package.store import recorded_sha256
 

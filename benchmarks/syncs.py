@@ -12,8 +12,8 @@ from localcloud.images import default_cache
 from localcloud.images.store import rootfs
 from tests.e2e.bare import TOKEN, BareMachine, bring_up, hand_over_secrets
 from wdrip.nodes.launcher import NodeOperation
-from wdrip.package import NEWEST_VERSION, build_package
-from wdrip.package.build import BuiltPackage
+from wdrip.package import NEWEST_VERSION
+from wdrip.package.build import BuiltPackage, build_package
 from wdrip.security.bundle import SecretsBundle
 
 

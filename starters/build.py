@@ -17,8 +17,8 @@ from wdrip.models.config.optional_addon import OPTIONAL_ADDONS, OptionalAddon
 
 if TYPE_CHECKING:
     from wdrip.clients.oss import Bucket
-    from wdrip.package import BuiltPackage
     from wdrip.package.addons import BuiltAddon
+    from wdrip.package.build import BuiltPackage
     from wdrip.package.components import Source
 
 
@@ -63,7 +63,8 @@ def command(
     It comes from the projects' official downloads, is built from published Go modules (1.34 to 1.37), or is
     built from the distribution's source (1.20.2). No other version is substituted. Progress is on stderr.
     """
-    from wdrip.package import NEWEST_VERSION, build_package
+    from wdrip.package import NEWEST_VERSION
+    from wdrip.package.build import build_package
     from wdrip.package.extract import extract_binary
     from wdrip.package.flags import with_arguments
     from wdrip.package.host import runs_packaged_binaries
@@ -101,8 +102,8 @@ def _build_addon(name: str, upload: bool) -> int:
 
 def upload_packages(version: str | None, addons: Sequence[OptionalAddon], bucket: "Bucket") -> None:
     """Build and upload the add-ons' packages, and the Kubernetes package if `version` is given."""
-    from wdrip.package import build_package
     from wdrip.package.addons import build_addon
+    from wdrip.package.build import build_package
     from wdrip.package.flags import with_arguments
 
     if version:

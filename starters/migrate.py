@@ -26,12 +26,12 @@ def command(name: str | None) -> int:
 
 async def _migrate(name: str | None) -> int:
     from starters.client import session
-    from starters.client.migrate import await_legacy_workers_stopped, migrate_cluster
+    from starters.client.migrate import await_unversioned_workers_stopped, migrate_cluster
     from starters.client.temporal import connect_with_worker, translate_rpc_errors
 
     config = session.load_config()
     client = await connect_with_worker(config)
-    await await_legacy_workers_stopped(client)
+    await await_unversioned_workers_stopped(client)
     provider = config.provider()
     records, not_understood = await asyncio.to_thread(
         lambda: session.list_records(session.open_bucket(provider))

@@ -165,7 +165,7 @@ def worker_identity(process: int, host: str, version: str) -> str:
     return f"{process}@{host}{_WORKER_MARK}{version}"
 
 
-def is_legacy_worker(identity: str) -> bool:
+def is_default_identity(identity: str) -> bool:
     """True for a worker of wdrip 0.2.0 or earlier, which used Temporal's default identity `process@host`."""
     return _WORKER_MARK not in identity
 

@@ -19,7 +19,7 @@ from temporalio.service import RPCError, RPCStatusCode
 
 from starters.client.cluster import WORKFLOW, require_same_cluster
 from starters.client.management import describe_unmanaged, needs_workflow
-from starters.client.temporal import list_legacy_workers
+from starters.client.temporal import list_unversioned_workers
 from starters.runtime.logging import log
 from wdrip import names
 from wdrip.errors import InvalidInput, PermanentError
@@ -39,19 +39,19 @@ _RECORD_ACTIVITIES = frozenset({"claim_name", "save_record"})
 """Activities whose input is the index entry."""
 
 
-async def await_legacy_workers_stopped(client: Client) -> None:
+async def await_unversioned_workers_stopped(client: Client) -> None:
     """Wait until all workers of 0.2.0 have stopped: two versions that manage one cluster would conflict.
 
     Raises InvalidInput if one is still polling.
     """
-    expiries = await list_legacy_workers(client)
+    expiries = await list_unversioned_workers(client)
     if not expiries:
         return
     stopped = singular_or_plural(expiries, "has stopped", "have stopped")
     log(
         f"waiting until {max(expiries.values()):%H:%M:%S} UTC to be sure that {', '.join(expiries)} {stopped}"
     )
-    while running := await list_legacy_workers(client):
+    while running := await list_unversioned_workers(client):
         for identity, expiry in running.items():
             # A worker counts as alive for a while after each poll, so a later expiry means a new poll.
             if expiry > expiries.get(identity, expiry):
@@ -81,7 +81,7 @@ async def migrate_cluster(
     if description.status is not WorkflowExecutionStatus.RUNNING:
         return _describe_missing_workflow(cluster, record, description.status)
     try:
-        state = read_legacy_state(history.events, datetime.now(UTC))
+        state = read_unversioned_state(history.events, datetime.now(UTC))
     except ValueError as error:
         raise PermanentError(f"the state of its workflow cannot be read: {error}") from error
     if state is None:
@@ -94,7 +94,7 @@ async def migrate_cluster(
             f"it is {state.progress.phase}: restart the worker of 0.2.0, let the operation finish, "
             "then migrate"
         )
-    await _terminate_legacy_backups(client, cluster)
+    await _terminate_unversioned_backups(client, cluster)
     await client.start_workflow(
         WORKFLOW,
         state,
@@ -113,7 +113,7 @@ def _describe_missing_workflow(cluster: str, record: ClusterRecord | None, statu
     return "has no workflow to migrate"
 
 
-async def _terminate_legacy_backups(client: Client, cluster: str) -> None:
+async def _terminate_unversioned_backups(client: Client, cluster: str) -> None:
     """Terminate a backup or drill that 0.2.0 started: it cannot continue, and would block the next one."""
 
     for workflow_id in (names.backup_workflow_id(cluster), names.verify_workflow_id(cluster)):
@@ -125,7 +125,7 @@ async def _terminate_legacy_backups(client: Client, cluster: str) -> None:
                 for event in events
                 if event.HasField("workflow_task_completed_event_attributes")
             ]
-            if workers and names.is_legacy_worker(workers[0]):
+            if workers and names.is_default_identity(workers[0]):
                 await handle.terminate(reason="started by wdrip 0.2.0; this version runs the next backup")
         except RPCError as error:
             # The workflow does not exist, or has already ended.
@@ -133,7 +133,7 @@ async def _terminate_legacy_backups(client: Client, cluster: str) -> None:
                 raise
 
 
-def read_legacy_state(events: Iterable[HistoryEvent], now: datetime) -> ClusterState | None:
+def read_unversioned_state(events: Iterable[HistoryEvent], now: datetime) -> ClusterState | None:
     """Rebuild the cluster's state from a workflow history of wdrip 0.2.0; None for a newer history.
 
     A recovery offer is dropped: it is planned again on request, or when the quorum is lost. Raises ValueError
@@ -147,14 +147,14 @@ def read_legacy_state(events: Iterable[HistoryEvent], now: datetime) -> ClusterS
         return None
     history = _History(
         ClusterState.model_validate(workflow_input),
-        _LegacyLoopState.model_validate(workflow_input.get("keeping") or {}),
+        _UnversionedLoopState.model_validate(workflow_input.get("keeping") or {}),
     )
     for event in rest:
         history.read(event)
     return history.state(started.original_execution_run_id, now)
 
 
-class _LegacyLoopState(BaseModel):
+class _UnversionedLoopState(BaseModel):
     """The fields of 0.2.0's `ClusterState.keeping` that this version uses."""
 
     memory: Annotated[Memory, BeforeValidator(migrate_memory)] = Memory()
@@ -165,7 +165,7 @@ class _LegacyLoopState(BaseModel):
 class _History:
     """One run's history, read event by event."""
 
-    def __init__(self, initial: ClusterState, loop: _LegacyLoopState) -> None:
+    def __init__(self, initial: ClusterState, loop: _UnversionedLoopState) -> None:
         self._initial = initial
         self._record = initial.record
         self._memory = loop.memory

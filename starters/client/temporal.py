@@ -53,12 +53,12 @@ async def list_active_workers(client: "Client") -> list[str]:
     return [worker.identity for worker in queue.workers if worker.build_id in queue.accepting_builds]
 
 
-async def list_legacy_workers(client: "Client") -> dict[str, datetime]:
+async def list_unversioned_workers(client: "Client") -> dict[str, datetime]:
     """Return the workers of wdrip 0.2.0 or earlier, each with the time until which it counts as alive."""
     return {
         worker.identity: worker.until
         for worker in await live_workers(client)
-        if not worker.build_id and names.is_legacy_worker(worker.identity)
+        if not worker.build_id and names.is_default_identity(worker.identity)
     }
 
 

@@ -1,7 +1,7 @@
 """The internal names that the contract tests need from today's code."""
 
 from localcloud.__main__ import _parse
-from starters.client.migrate import read_legacy_state
+from starters.client.migrate import read_unversioned_state
 from starters.local.access import write_access
 from starters.local.processes import BackgroundProcess, load_or_assign_ports
 from starters.view.resources import _status_cell
@@ -73,7 +73,7 @@ Bundle = SecretsBundle
 Pair = KeyPair
 stack_ports = load_or_assign_ports
 StackProcess = BackgroundProcess
-migrate_state = read_legacy_state
+migrate_state = read_unversioned_state
 start_cloud = running_cloud
 start_hook = running_hook
 start_temporal = temporal_server

@@ -19,7 +19,7 @@ from wdrip.clients.oss import Bucket
 from wdrip.errors import PermanentError
 from wdrip.models.config.provider import WdripConfig
 from wdrip.models.package import PackageManifest
-from wdrip.package import build_package
+from wdrip.package.build import build_package
 from wdrip.package.publish import read_package_index
 
 # Claims to be a Mac, has no /proc, starts no program, and compresses as another zlib might.

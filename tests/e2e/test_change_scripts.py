@@ -10,7 +10,8 @@ import pytest
 from localcloud.images import default_cache
 from tests.e2e.bare import REPOSITORY, BareMachine, installing
 from wdrip.nodes.change_operations import lift_network_policies, load_images
-from wdrip.package import NEWEST_VERSION, OLDEST_VERSION, build_package
+from wdrip.package import NEWEST_VERSION, OLDEST_VERSION
+from wdrip.package.build import build_package
 from wdrip.planning.change.addons import addon_tags
 
 pytestmark = [pytest.mark.machines, pytest.mark.long, pytest.mark.timeout(900)]

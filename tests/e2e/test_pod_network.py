@@ -13,7 +13,8 @@ from tests.e2e.leftovers import assert_nothing_left
 from tests.e2e.live_cluster import JOINED_SECONDS, POOL, LiveCluster
 from tests.wdrip.nodes.pod_network.lab import CONFIGURATION, wait_for
 from wdrip.nodes.operations import check_pod
-from wdrip.package import NEWEST_VERSION, OLDEST_VERSION, build_package
+from wdrip.package import NEWEST_VERSION, OLDEST_VERSION
+from wdrip.package.build import build_package
 from wdrip.security.bundle import SecretsBundle
 
 pytestmark = [pytest.mark.machines, pytest.mark.long, pytest.mark.timeout(900)]

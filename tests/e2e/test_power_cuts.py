@@ -20,7 +20,8 @@ from tests.wdrip.nodes.volatile_disk import VolatileDisk
 from wdrip.nodes import operations
 from wdrip.nodes.kubeadm import JoinInput, join_config
 from wdrip.nodes.launcher import ExitCode
-from wdrip.package import NEWEST_VERSION, OLDEST_VERSION, build_package
+from wdrip.package import NEWEST_VERSION, OLDEST_VERSION
+from wdrip.package.build import build_package
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.machine_files import worker_archive
 

@@ -6,7 +6,8 @@ import pytest
 
 from starters import build
 from tests.world.examples import ACCESS
-from wdrip.package import NEWEST_VERSION, BuiltPackage
+from wdrip.package import NEWEST_VERSION
+from wdrip.package.build import BuiltPackage
 
 
 @pytest.fixture
@@ -19,7 +20,7 @@ def builds(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> list[tuple[str, s
         return BuiltPackage(tmp_path / "package.tar.gz", None, 0, "")  # type: ignore[arg-type]
 
     monkeypatch.setenv("WDRIP_CACHE", str(tmp_path))
-    monkeypatch.setattr("wdrip.package.build_package", build_package)
+    monkeypatch.setattr("wdrip.package.build.build_package", build_package)
     return requests
 
 

@@ -179,7 +179,7 @@ def test_worker_of_0_2_0_that_still_runs_is_refused(
             asked += 1
             return {"17@former": datetime.fromtimestamp(asked, UTC)}
 
-        monkeypatch.setattr("starters.client.migrate.list_legacy_workers", still_asking)
+        monkeypatch.setattr("starters.client.migrate.list_unversioned_workers", still_asking)
         assert migrate.main([]) == 2
 
     assert "17@former" in error_line(capsys)

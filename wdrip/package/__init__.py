@@ -1,11 +1,7 @@
 """The software package: everything that a machine needs to become a node, in one archive."""
 
-from wdrip.package.build import BuiltPackage, build_package, package_name
-
 NEWEST_VERSION = "1.37.3"
 """The default Kubernetes version of a package, and the newest that the tests run on real machines."""
 
 OLDEST_VERSION = "1.20.2"
 """The oldest supported Kubernetes version. The tests run it, too."""
-
-__all__ = ["NEWEST_VERSION", "OLDEST_VERSION", "BuiltPackage", "build_package", "package_name"]

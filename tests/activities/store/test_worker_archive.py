@@ -11,8 +11,8 @@ from activities.machine.bootstrap import load_images
 from activities.tasks import NodeTask, SecretsTask
 from starters import build
 from wdrip.models.package import PackageManifest, PackageVersions
-from wdrip.package import BuiltPackage
 from wdrip.package.archive import Member, write_package_archive
+from wdrip.package.build import BuiltPackage
 from wdrip.package.extract import extract_images_archive, extract_worker_archive
 from wdrip.package.publish import publish, publish_images_archive, publish_worker_archive
 from wdrip.store.keys.package_hashes import sign_package

@@ -12,7 +12,7 @@ import pytest
 from temporalio.api.history.v1 import HistoryEvent
 from temporalio.client import WorkflowHistory
 
-from starters.client.migrate import read_legacy_state
+from starters.client.migrate import read_unversioned_state
 from wdrip.models.cluster.record import Phase
 from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
@@ -37,7 +37,7 @@ def _names(event: HistoryEvent) -> tuple[str, str]:
 
 
 def _read(events: Sequence[HistoryEvent]) -> ClusterState:
-    state = read_legacy_state(events, NOW)
+    state = read_unversioned_state(events, NOW)
     assert state is not None
     return state
 
@@ -165,7 +165,7 @@ def test_history_of_this_version_needs_no_migration() -> None:
     payload = events[0].workflow_execution_started_event_attributes.input.payloads[0]
     payload.data = json.dumps(ClusterState(cluster="c").model_dump(mode="json")).encode()
 
-    assert read_legacy_state(events, NOW) is None
+    assert read_unversioned_state(events, NOW) is None
 
 
 def test_payload_that_is_not_plain_json_is_reported() -> None:
@@ -174,4 +174,4 @@ def test_payload_that_is_not_plain_json_is_reported() -> None:
     payload.metadata["encoding"] = b"binary/encrypted"
 
     with pytest.raises(ValueError, match="plain JSON"):
-        read_legacy_state(events, NOW)
+        read_unversioned_state(events, NOW)

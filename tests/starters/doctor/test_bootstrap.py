@@ -25,7 +25,7 @@ def builds(monkeypatch):
         versions.append(version)
         raise TemporaryError("the download broke off")
 
-    monkeypatch.setattr("wdrip.package.build_package", build_package)
+    monkeypatch.setattr("wdrip.package.build.build_package", build_package)
     monkeypatch.setattr("starters.bootstrap.signal.signal", lambda *_: None)
     return versions
 

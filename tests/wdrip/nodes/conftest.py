@@ -9,7 +9,8 @@ from localcloud.images import default_cache
 from tests.wdrip.nodes.sandbox import Sandbox
 from wdrip.nodes import operations
 from wdrip.nodes.launcher import render_standalone
-from wdrip.package import NEWEST_VERSION, OLDEST_VERSION, build_package
+from wdrip.package import NEWEST_VERSION, OLDEST_VERSION
+from wdrip.package.build import build_package
 from wdrip.package.components import etcd_binaries
 from wdrip.package.extract import extract_binary
 from wdrip.security.bundle import SecretsBundle

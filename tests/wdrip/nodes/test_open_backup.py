@@ -11,7 +11,8 @@ from tests.wdrip.nodes.opened_backup import FILL, KUBECTL
 from tests.wdrip.nodes.put_server import put_server
 from tests.world.examples import example_config
 from wdrip.nodes import sandbox_operations as operations
-from wdrip.package import NEWEST_VERSION, OLDEST_VERSION, build_package
+from wdrip.package import NEWEST_VERSION, OLDEST_VERSION
+from wdrip.package.build import build_package
 from wdrip.store.dumps import DumpReader
 
 pytestmark = [pytest.mark.machines, pytest.mark.long]

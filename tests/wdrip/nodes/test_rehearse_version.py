@@ -18,7 +18,8 @@ from wdrip.nodes import change_operations as operations
 from wdrip.nodes import sandbox_operations
 from wdrip.nodes.kubeadm import shared_configurations
 from wdrip.nodes.launcher import ExitCode
-from wdrip.package import NEWEST_VERSION, build_package
+from wdrip.package import NEWEST_VERSION
+from wdrip.package.build import build_package
 from wdrip.planning.change.rehearsal import judge_rehearsal
 
 pytestmark = [pytest.mark.machines, pytest.mark.long, pytest.mark.timeout(600)]

@@ -25,7 +25,8 @@ from wdrip.nodes import repair_operations as repairs
 from wdrip.nodes.kubeadm import init_config
 from wdrip.nodes.launcher import ExitCode
 from wdrip.nodes.secret_files import BOOTSTRAP_GROUP
-from wdrip.package import NEWEST_VERSION, OLDEST_VERSION, build_package
+from wdrip.package import NEWEST_VERSION, OLDEST_VERSION
+from wdrip.package.build import build_package
 from wdrip.package.extract import extract_binary
 
 IP = "192.168.0.77"

@@ -8,7 +8,7 @@ import pytest
 from tests.wdrip.package.downloads import Downloads
 from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.package import PackageManifest
-from wdrip.package import BuiltPackage, build_package
+from wdrip.package.build import BuiltPackage, build_package
 from wdrip.package.image_names import image_names
 from wdrip.package.official import OfficialSite
 from wdrip.package.sources import Sources

@@ -8,8 +8,8 @@ import pytest
 from tests.wdrip.package.downloads import image
 from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.package import PackageFile, PackageManifest, PackageVersions
-from wdrip.package import BuiltPackage
 from wdrip.package.archive import Member, write_package_archive
+from wdrip.package.build import BuiltPackage
 from wdrip.package.components import CONTROL_PLANE
 from wdrip.package.extract import extract_binary
 from wdrip.package.flags import with_arguments

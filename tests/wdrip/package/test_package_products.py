@@ -7,7 +7,8 @@ from pathlib import Path
 import pytest
 
 from localcloud.images import default_cache
-from wdrip.package import NEWEST_VERSION, OLDEST_VERSION, BuiltPackage, build_package
+from wdrip.package import NEWEST_VERSION, OLDEST_VERSION
+from wdrip.package.build import BuiltPackage, build_package
 from wdrip.package.flags import listed_flags, with_arguments
 from wdrip.package.image_names import find_pause_tag
 

@@ -14,8 +14,8 @@ from wdrip.clients.oss import Bucket, ObjectInfo
 from wdrip.errors import PermanentError
 from wdrip.models.package import PackageIndex, PackageManifest, PackageVersions
 from wdrip.names import PACKAGE_INDEX_KEY
-from wdrip.package import BuiltPackage
 from wdrip.package.archive import Member, write_package_archive
+from wdrip.package.build import BuiltPackage
 from wdrip.package.publish import publish
 
 VERSIONS = PackageVersions(kubernetes="1.20.2", etcd="3.4.23", containerd="1.6.20", runc="1.1.5", cni="1.1.1")

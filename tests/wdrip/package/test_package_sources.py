@@ -6,7 +6,7 @@ import pytest
 
 from tests.wdrip.package.downloads import Downloads
 from wdrip.errors import InvalidInput, TemporaryError
-from wdrip.package import build_package
+from wdrip.package.build import build_package
 from wdrip.package.components import Components, Source
 from wdrip.package.official import REACH_DEADLINE, OfficialSite
 from wdrip.package.sources import Sources

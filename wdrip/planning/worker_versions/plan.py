@@ -38,19 +38,19 @@ def decide_startup(deployment: Deployment, workers: Iterable[LiveWorker], build:
     if deployment.current == build:
         return StartupDecision(f"version {build} is the current version")
     if not deployment.current:
-        legacy = sorted(
+        unversioned = sorted(
             worker.identity
             for worker in workers
-            if not worker.build_id and names.is_legacy_worker(worker.identity)
+            if not worker.build_id and names.is_default_identity(worker.identity)
         )
-        if legacy:
+        if unversioned:
             state = singular_or_plural(
-                legacy,
+                unversioned,
                 "is running, or has only just stopped; stop it",
                 "are running, or have only just stopped; stop them",
             )
             return StartupDecision(
-                f"version {build} takes no tasks yet: {', '.join(legacy)} of wdrip 0.2.0 {state}",
+                f"version {build} takes no tasks yet: {', '.join(unversioned)} of wdrip 0.2.0 {state}",
                 settled=False,
             )
         return StartupDecision(

@@ -21,7 +21,8 @@ from localcloud.images import default_cache
 from localcloud.images.store import rootfs
 from tests.wdrip.nodes.pod_network.api_server import PORT, ApiServer
 from wdrip.nodes.launcher import render_standalone
-from wdrip.package import OLDEST_VERSION, build_package
+from wdrip.package import OLDEST_VERSION
+from wdrip.package.build import build_package
 
 POD_CIDR = "172.16.0.0/16"
 CONFIGURATION = "/etc/cni/net.d/10-wdrip.conflist"

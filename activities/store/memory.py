@@ -1,6 +1,8 @@
 """Reads and writes a cluster's memory: what one reconcile pass stores in the bucket for the next."""
 
+import json
 import logging
+from contextlib import suppress
 from dataclasses import dataclass
 
 from activities.store.records import DOCUMENTS
@@ -31,7 +33,8 @@ class LoadedMemory:
 def read_memory(clients: Clients, cluster: ClusterKey, *, overwrites: bool = False) -> LoadedMemory:
     """Read the cluster's memory. A truncated document, or another cluster's, counts as none.
 
-    overwrites: the caller writes a new memory, so any unreadable one counts as none and stops no healing.
+    overwrites: the caller writes a new memory, so an unreadable one stops no healing. Only its local
+        data is kept, which no observation could bring back.
 
     Raises TemporaryError if the bucket is unreachable, and PermanentError if the document is not understood.
     """
@@ -45,8 +48,20 @@ def read_memory(clients: Clients, cluster: ClusterKey, *, overwrites: bool = Fal
         if is_json(raw.content) and not overwrites:
             raise
         _log.warning("%s; it is discarded", error)
-        return LoadedMemory(None, raw.stored, raw.fresh)
+        salvaged = _keep_local_data(raw.content)
+        return LoadedMemory(
+            salvaged if salvaged and salvaged.cluster_uid == cluster.uid else None, False, raw.fresh
+        )
     return LoadedMemory(document if document.cluster_uid == cluster.uid else None, raw.stored, raw.fresh)
+
+
+def _keep_local_data(content: bytes) -> StoredMemory | None:
+    with suppress(ValueError, LookupError, TypeError):
+        stored = json.loads(content)
+        return StoredMemory.model_validate(
+            {**stored, "memory": {"local_data": stored["memory"]["local_data"]}}
+        )
+    return None
 
 
 def read_held_machines(clients: Clients, record: ClusterRecord) -> set[str]:

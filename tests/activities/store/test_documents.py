@@ -1,5 +1,6 @@
 """The cache of the bucket's documents."""
 
+import json
 from datetime import timedelta
 
 import pytest
@@ -137,6 +138,14 @@ def test_truncated_memory_is_discarded_and_other_unreadable_memory_only_by_a_pas
     with pytest.raises(NotUnderstoodError, match=key):
         read_memory(cloud.clients(), record.key)
     assert CloudAccess(cloud.clients()).memory(record.key).document is None
+
+
+def test_a_pass_keeps_the_local_data_of_an_unreadable_memory(cloud, record):
+    memory = {"joined": 1, "local_data": {"node": [{"name": "/srv/db"}]}}
+    stored = {"cluster_uid": record.uid, "version": 3, "at": "2026-12-01T00:00:00Z", "memory": memory}
+    cloud.oss.objects[names.memory_key(record.name)] = json.dumps(stored).encode()
+    loaded = CloudAccess(cloud.clients()).memory(record.key)
+    assert (loaded.memory.local_data["node"][0].name, loaded.stored) == ("/srv/db", False)
 
 
 def test_record_older_than_the_key_counts_as_gone(cloud: MemoryCloud, record: ClusterRecord) -> None:

@@ -94,7 +94,7 @@ def parse_keys(content: bytes, source: str, field: str = FIELD) -> MasterKey:
 
     if len(content) > MAX_FILE_BYTES:
         raise damage_error("is too large for a key file")
-    *pieces, rest = _COMMENT.sub("", _decode(content)).split("=")
+    *pieces, rest = _COMMENT.sub("", _decode(content).replace("\0", "")).split("=")
     keys: list[bytes] = []
     for number, piece in enumerate(pieces, start=1):
         encoded = re.sub(f"[^{_BASE64}]", "", piece)

@@ -33,10 +33,11 @@ def test_copy_is_read_however_it_was_saved(content):
     assert parse_keys(content, "copy") == BOTH
 
 
-def test_file_that_is_cut_inside_a_key_is_rejected_without_quoting_it():
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le"])
+def test_file_that_is_cut_inside_a_key_is_rejected_without_quoting_it(encoding):
     for length in (*range(1, 44), *range(61, 89)):
         with pytest.raises(InvalidInput, match="copy is truncated") as error:
-            parse_keys(TEXT[:length].encode(), "copy")
+            parse_keys(TEXT[:length].encode(encoding), "copy")
         assert TEXT[:8] not in str(error.value)
 
 

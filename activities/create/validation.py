@@ -18,7 +18,7 @@ from wdrip.store.second_copies import require_second_bucket
 UNREACHABLE_TIMEOUT = timedelta(seconds=5)
 """How long to retry an unreachable cloud. Short, because a user is waiting and nothing exists yet."""
 
-MAX_CONFIG_CHARACTERS = 30_000
+MAX_CONFIG_CHARACTERS = 30_500
 """Maximum size of a configuration as JSON. It is part of the workflow's state, whose size is limited."""
 
 

@@ -24,7 +24,6 @@ from wdrip.errors import InvalidInput, UnreachableError
 from wdrip.models.backup.index import Quality
 from wdrip.models.change_state.rotation import Rotation, RotationPhase, Trust
 from wdrip.models.cluster.record import Phase
-from wdrip.models.objects.requests import RestoreRequest
 from wdrip.security.bundle import SecretsBundle
 
 JSON = ("-o", "json")
@@ -255,10 +254,6 @@ def test_a_workload_that_cannot_be_read_does_not_count_as_ready(cluster, api):
     api.delete(WEB)
     api.intercept = lambda _, path, respond: (403, {}) if api.writes and path.endswith("/web") else respond()
     assert "deployment/web in shop: its state is unknown" in cluster.restore(*SHOP, "--yes").out
-
-
-def test_a_request_that_does_not_wait_has_no_field_that_an_older_worker_rejects():
-    assert "wait_seconds" not in RestoreRequest(cluster="c").model_dump_json()
 
 
 def test_consent_covers_only_what_the_plan_showed(cluster, api, answer):

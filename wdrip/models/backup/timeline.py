@@ -29,7 +29,7 @@ class PointInTime(BaseModel):
     """The last revision to apply. It equals the snapshot's if there is nothing to apply."""
     time: AwareDatetime
     """When etcd had this state."""
-    warning: Text = Field("", exclude_if=lambda warning: not warning)
+    warning: Text = ""
     """Why this state is older than the requested one, or may be wrong; normally empty."""
 
 

@@ -37,7 +37,7 @@ class ChangeRequest(ClusterRef):
 
     config: _UserConfig | None = None
     """The whole desired configuration, without the kubeadm token."""
-    setup_reference: str | None = Field(default=None, exclude_if=lambda value: value is None)
+    setup_reference: str | None = None
     """Bucket key of the encrypted content of the new revisions in `nodeSetup`."""
     kubernetes: Annotated[str, Field(max_length=MAX_VERSION_LENGTH)] = ""
     """The desired version of Kubernetes. etcd and the container runtime follow its package."""
@@ -45,7 +45,7 @@ class ChangeRequest(ClusterRef):
     """Roll back to the version before the last upgrade."""
     finalize: bool = False
     """End the rollback window: the old version's backup and package are no longer kept."""
-    rotate: RotationAction | None = Field(default=None, exclude_if=lambda action: action is None)
+    rotate: RotationAction | None = None
     """Start, complete or stop a rotation of the cluster's CAs and keys."""
     rehearse: bool = True
     """Rehearse each new minor version of Kubernetes or etcd first."""
@@ -132,7 +132,7 @@ class ChangePlan(BaseModel):
     warnings: list[str] = []
     """The protection that the cluster loses. The digest omits it, since backups come and go."""
     notes: list[Text] = []
-    affected: dict[str, NameList] = Field(default_factory=dict, exclude_if=lambda lists: not lists)
+    affected: dict[str, NameList] = Field(default_factory=dict)
     """What a rotation skips or cuts off, by `Dependent`. The digest omits it, since pods come and go."""
     premises: str = ""
     """The plan digest, of the cluster's state and the plan. It omits the findings, which `apply` rechecks."""

@@ -7,6 +7,7 @@ from typing import Annotated, Any
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, PlainSerializer
 
 from wdrip.errors import InvalidInput
+from wdrip.models.base.defaults import dump_named
 from wdrip.models.base.parsing import validate_as_user_input
 from wdrip.models.base.text import Text
 from wdrip.models.cluster.record import Notes
@@ -17,18 +18,13 @@ MAX_MANIFESTS_BYTES = 400_000
 """The size limit of `CreateRequest.manifests` as JSON. Temporal warns about payloads above 512 KiB."""
 
 
-def _dump_named(config: ClusterConfig) -> dict[str, object]:
-    """Return only what the user wrote. The worker checks it as a file, in which some keys exclude others."""
-    return config.model_dump(mode="json", exclude_unset=True)
-
-
 class CreateRequest(ClusterContext):
     """Input of the `create` update."""
 
     model_config = ConfigDict(hide_input_in_errors=True)
 
     config: Annotated[
-        ClusterConfig, BeforeValidator(validate_as_user_input(ClusterConfig)), PlainSerializer(_dump_named)
+        ClusterConfig, BeforeValidator(validate_as_user_input(ClusterConfig)), PlainSerializer(dump_named)
     ]
     """The cluster's configuration without the kubeadm token."""
     provider: str

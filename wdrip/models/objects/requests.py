@@ -91,7 +91,7 @@ class RestoreRequest(FindRequest):
     allow_shared_resources: bool = False
     """Restore load balancers and cloud volumes of a `source` that still runs."""
     requested_by: Text = ""
-    wait_seconds: float = Field(0, exclude_if=lambda seconds: not seconds)
+    wait_seconds: float = 0
     """How long to wait for the selected workloads to become Ready. With 0, they are only checked."""
     cascade: bool = False
     """Also restore what the deletion of the selected objects took with it: `cascade` of the plan."""

@@ -85,20 +85,20 @@ class MachineState(WorkflowState):
     instance_type: str = ""
     image_id: str = ""
     discovery: Discovery = Discovery.LISTED
-    lock: str = Field("", exclude_if=lambda lock: not lock)
+    lock: str = ""
     """Why ECS has locked it, e.g. `financial`."""
-    spec: str = Field("", exclude_if=lambda spec: not spec)
+    spec: str = ""
     """Its tag `names.TAG_SPEC`, which `DesiredSpecs` interprets; empty if it has none."""
-    lost_spec: bool = Field(False, exclude_if=lambda lost: not lost)
+    lost_spec: bool = False
     """True if that tag is missing, and `spec` comes from the memory."""
-    data_disks: int = Field(default=0, exclude_if=lambda count: not count)
+    data_disks: int = 0
     """The number of data disks with which it was launched."""
-    lost_data_disks: bool = Field(False, exclude_if=lambda lost: not lost)
+    lost_data_disks: bool = False
     """True if `names.TAG_DATA_DISKS` is missing, and `data_disks` comes from the memory."""
-    spot: bool = Field(False, exclude_if=lambda spot: not spot)
-    spot_strategy: str = Field("", exclude_if=lambda strategy: not strategy)
+    spot: bool = False
+    spot_strategy: str = ""
     """`NoSpot`, `SpotAsPriceGo` or `SpotWithPriceLimit`; empty if unknown."""
-    subscribed_until: AwareDatetime | None = Field(None, exclude_if=lambda until: until is None)
+    subscribed_until: AwareDatetime | None = None
     """When its subscription expires; None if it has none, or that has expired."""
     delete_local_volumes: bool = False
     """True if a user has consented with `names.TAG_DELETE_LOCAL_VOLUMES`."""
@@ -152,9 +152,9 @@ class NodeState(WorkflowState):
     """When its kubelet last renewed the Node's lease, which it does every 10 s."""
     crashing: bool = False
     """True if its kubelet is in a crash loop: it reports Ready after each start, but does no work."""
-    impairment: Text = Field("", exclude_if=lambda impairment: not impairment)
+    impairment: Text = ""
     """The oldest condition or taint for which it rejects pods even while it is Ready, e.g. `DiskPressure`."""
-    impaired_since: AwareDatetime | None = Field(None, exclude_if=lambda since: since is None)
+    impaired_since: AwareDatetime | None = None
     oom_killed: tuple[str, ...] = ()
     """The processes that the kernel killed for lack of memory, e.g. `etcd`, from the kubelet's Events of the
     last hour. A kubelet that has just started reports all of them since the machine booted."""
@@ -170,19 +170,19 @@ class NodeState(WorkflowState):
     `ClusterApi.node` always reads them."""
     paused: bool = False
     """True if it has `names.ANNOTATION_PAUSED`."""
-    delete_local_volumes: bool = Field(False, exclude_if=lambda consent: not consent)
+    delete_local_volumes: bool = False
     """True if a user has consented with `names.ANNOTATION_DELETE_LOCAL_VOLUMES`."""
-    marked_outdated: bool = Field(False, exclude_if=lambda marked: not marked)
+    marked_outdated: bool = False
     """True if wdrip has given it `names.TAINT_OUTDATED`."""
-    excluded_by_wdrip: bool = Field(False, exclude_if=lambda excluded: not excluded)
+    excluded_by_wdrip: bool = False
     """True if wdrip has excluded it from load balancers."""
-    last_applied: str = Field("", exclude_if=lambda text: not text)
+    last_applied: str = ""
     """Its `names.ANNOTATION_LAST_APPLIED`; empty if it has none."""
-    proxy_turn: Text = Field("", exclude_if=lambda turn: not turn)
+    proxy_turn: Text = ""
     """Its `names.ANNOTATION_PROXY_TURN`; empty if it has none."""
-    credentials: Text = Field("", exclude_if=lambda serial: not serial)
+    credentials: Text = ""
     """Its `names.ANNOTATION_CREDENTIALS`; empty if it has none."""
-    credentials_updated: AwareDatetime | None = Field(None, exclude_if=lambda updated: updated is None)
+    credentials_updated: AwareDatetime | None = None
 
     @property
     def is_ready(self) -> bool:
@@ -199,7 +199,7 @@ class RetiredMachine(WorkflowState):
     """Its tag `names.TAG_HELD`; empty unless it is held."""
     node: NodeState | None = None
     data: NodeData = NodeData(unknown="its volumes have not been read")
-    subscribed_until: AwareDatetime | None = Field(None, exclude_if=lambda until: until is None)
+    subscribed_until: AwareDatetime | None = None
     delete_local_volumes: bool = False
     price: str = ""
     """For these three, see `MachineState`."""
@@ -214,7 +214,7 @@ class MasterSetState(WorkflowState):
 
     replicas: int
     generation: int = 0
-    problem: Text = Field("", exclude_if=lambda problem: not problem)
+    problem: Text = ""
     """Why its spec cannot be parsed. An observation then has the last accepted number in `replicas`."""
 
 
@@ -230,8 +230,8 @@ class NodePoolState(WorkflowState):
     deleted: AwareDatetime | None = None
     """Its deletionTimestamp; None if it has none, or this was not recorded."""
     spec: NodePoolSpec
-    evicted: EvictedWorkloads | None = Field(None, exclude_if=lambda evicted: evicted is None)
-    problems: tuple[Finding, ...] = Field((), exclude_if=lambda problems: not problems)
+    evicted: EvictedWorkloads | None = None
+    problems: tuple[Finding, ...] = ()
     """The fields that cannot be parsed. `spec` lacks them, so no machine may be made from it."""
 
     @property
@@ -278,7 +278,7 @@ class ClusterObservation(WorkflowState):
     machines: tuple[MachineState, ...] = ()
     nodes: tuple[NodeState, ...] | None = None
     """None if they could not be read."""
-    retired: tuple[RetiredMachine, ...] = Field((), exclude_if=lambda retired: not retired)
+    retired: tuple[RetiredMachine, ...] = ()
     """These are not in `machines`, and their Nodes are not in `nodes`."""
     members: tuple[EtcdMember, ...] | None = None
     """None if no master could list them."""
@@ -294,9 +294,9 @@ class ClusterObservation(WorkflowState):
     responding_masters: tuple[str, ...] = ()
     """The instance ids of masters whose Cloud Assistant responded. Without a quorum all running masters are
     queried, and the state of those that do not respond is unknown."""
-    load_checks: dict[str, LoadCheck] = Field(default_factory=dict, exclude_if=lambda checks: not checks)
+    load_checks: dict[str, LoadCheck] = Field(default_factory=dict)
     """By instance id, for the masters whose CPU load is being measured."""
-    network_check: NetworkCheck | None = Field(None, exclude_if=lambda check: check is None)
+    network_check: NetworkCheck | None = None
     """The remembered check of the pod network, with what this observation has read or started."""
     api_failure: Text = ""
     """Why the health of the API server is unknown, if it is."""
@@ -330,11 +330,11 @@ class ClusterObservation(WorkflowState):
     """The addresses in the Endpoints `default/kubernetes`; None if not read."""
     join_problem: Text = ""
     """Names the missing or damaged objects that `kubeadm join` needs; empty if none, or unknown."""
-    system_events: SystemEvents | None = Field(None, exclude_if=lambda events: events is None)
+    system_events: SystemEvents | None = None
     """None if this observation did not query ECS for system events."""
-    dependents: Dependents | None = Field(None, exclude_if=lambda dependents: dependents is None)
+    dependents: Dependents | None = None
     """The token Secrets and pods that need a rotation's old credentials; None if they were not read."""
-    node_data: dict[str, NodeData] = Field(default_factory=dict, exclude_if=lambda data: not data)
+    node_data: dict[str, NodeData] = Field(default_factory=dict)
     """The local volumes and other ties to workloads, by Node name. Only machines that may be removed soon are
     read, so a missing entry proves nothing: the step that destroys a machine checks again."""
     mounts: dict[str, tuple[LocalVolume, ...]] = Field(default_factory=dict)

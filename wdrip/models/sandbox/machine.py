@@ -2,7 +2,7 @@
 
 from datetime import timedelta
 
-from pydantic import AwareDatetime, ConfigDict, Field
+from pydantic import AwareDatetime, ConfigDict
 
 from wdrip.models.base.stored import Stored, StoredEnum
 
@@ -39,5 +39,5 @@ class SandboxMachine(Stored):
     since: AwareDatetime
     release_at: AwareDatetime
     """When ECS releases the machine, unless wdrip has deleted it before."""
-    shares_security_group: bool = Field(default=False, exclude_if=lambda shares: not shares)
+    shares_security_group: bool = False
     """True if the machine uses the cluster's security group, because no other could be created."""

@@ -28,10 +28,11 @@ async def stage(temporal_address: str) -> AsyncIterator[Stage]:
 
 
 @pytest.fixture
-async def short_runs() -> AsyncIterator[Stage]:
-    """The same on a server that suggests continuing as new after 20 events."""
+async def short_runs(request: pytest.FixtureRequest) -> AsyncIterator[Stage]:
+    """The same on a server that suggests continuing as new after 20 events, or the fixture's parameter."""
+    events = getattr(request, "param", 20)
     async with (
-        temporal_server("limit.historyCount.suggestContinueAsNew=20") as server,
+        temporal_server(f"limit.historyCount.suggestContinueAsNew={events}") as server,
         _run_worker(server.client.service_client.config.target_host) as stage,
     ):
         _resend_aborted_updates(stage)

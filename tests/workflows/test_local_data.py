@@ -171,3 +171,20 @@ async def test_the_data_of_pods_that_came_and_went_during_a_step_is_remembered(s
         return [volume.name for volume in stored.memory.local_data.get(worker, ())]
 
     await stage.until_seen("remembered", lambda: remembered() == ["/srv/a", "/srv/b"])
+
+
+@pytest.mark.parametrize("short_runs", [28], indirect=True)
+async def test_a_new_run_remembers_what_the_last_watch_has_reported(short_runs: Stage) -> None:
+    stage = short_runs
+    await stage.start_running(workers=1)
+    *_, worker = stage.world.cluster.nodes
+
+    def remembered():
+        (stored,) = stage.world.memories.values()
+        return [volume.name for volume in stored.memory.local_data.get(worker, ())]
+
+    # A run is idle with 13 events and then with 27, so every second report ends it.
+    for path in ("/srv/a", "/srv/b", "/srv/c"):
+        await stage.until_idle()
+        stage.world.new_mounts.append(Mount(node=worker, volume=LocalVolume(name=path, writer="shop/db")))
+        await stage.until_seen("remembered", lambda path=path: path in remembered())

@@ -56,6 +56,7 @@ class ReconcileActivities:
     async def await_change(self, task: WatchTask) -> WatchResult:
         with self._world.look("await_change"):
             objects, seen = None, ""
+        self._world.newest_watch = token = activity.info().task_token
         while True:
             if activity.is_worker_shutdown():
                 # As the real one: otherwise every test would wait for the whole grace period.
@@ -64,7 +65,7 @@ class ReconcileActivities:
                 objects, seen = current, sha256(repr(sorted(current.items())).encode()).hexdigest()
             changed = bool(task.seen) and seen != task.seen
             over = task.until is not None and datetime.now(UTC) >= task.until
-            if mounts := tuple(self._world.new_mounts):
+            if self._world.newest_watch == token and (mounts := tuple(self._world.new_mounts)):
                 self._world.new_mounts.clear()
                 return WatchResult(seen=seen, changed=True, mounts=mounts)
             if changed or over or self._cluster.ticked >= activity.info().scheduled_time:

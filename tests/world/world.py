@@ -134,6 +134,8 @@ class World:
     """Whether a call hangs, or has since the faults were last lifted."""
     new_mounts: list[Mount] = field(default_factory=list)
     """What the next watch reports of pods that no pass can see."""
+    newest_watch: bytes = b""
+    """The task token of the watch that reports them. Those of earlier runs may not have ended yet."""
     quiet_watches: set[tuple[str, str]] = field(default_factory=set)
     """Run id and activity id of the watches that have compared the cluster and found no change."""
     calls: list[str] = field(default_factory=list)

@@ -92,10 +92,14 @@ class Wakeup:
             state.quiet = 0  # Resets the backoff between passes.
 
     def stop_watch(self) -> None:
-        if self._watch is not None:
-            self._watch.cancel()
-            ignore_result(self._watch)
-            self._watch = None
+        """Stop the watch. If it has ended, remember its result, because it reports each mount only once."""
+        watch, self._watch = self._watch, None
+        if watch is None:
+            return
+        if watch.done() and watch.exception() is None:
+            self._remember(watch.result())
+        watch.cancel()
+        ignore_result(watch)
 
     async def wait(
         self,

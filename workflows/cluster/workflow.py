@@ -378,6 +378,7 @@ class Cluster:
                 # A new run would not know the updates that are still being handled.
                 await workflow.wait_condition(workflow.all_handlers_finished)
                 if not self._queued():
+                    self._cluster.wakeup.stop_watch()
                     _begin_new_run(self._state)
             elif self._cluster.is_running:
                 await self._run_interruptible(self._reconciler.reconcile(self._has_work))

@@ -629,4 +629,4 @@ def _has_role(host: Host) -> bool:
 
 def _as_json(pool: NodePoolState) -> dict[str, Any]:
     metadata = {"name": pool.name, **({"deletionTimestamp": "a moment ago"} if pool.deleting else {})}
-    return {"metadata": metadata, "spec": pool.spec.model_dump(mode="json", exclude_none=True)}
+    return {"metadata": metadata, "spec": pool.spec.model_dump(mode="json", exclude_defaults=True)}

@@ -10,7 +10,7 @@ from wdrip.models.reconcile.local_data import Mount
 from wdrip.planning.facts.local_data import MAX_NEW_MOUNTS, note_pods
 
 REPORT_EVERY = timedelta(seconds=30)
-"""How often new mounts alone cause a pass. They are also reported with every other change."""
+"""How often new claims alone cause a pass. Most are on network volumes, and some workloads make many."""
 
 MAX_KNOWN = 10_000
 """How many mounts are remembered, so that each is reported only once."""
@@ -52,7 +52,9 @@ class NewMounts:
         """Return when the new mounts count as a change; None if they never do."""
         if not self._is_change:
             return None
-        return self._reported + REPORT_EVERY if self._reported else now
+        if self._reported is None or any(mount.volume.is_directory for mount in self._unreported):
+            return now
+        return self._reported + REPORT_EVERY
 
     def pop(self, now: datetime) -> tuple[Mount, ...]:
         """Return the unreported mounts, which then count as reported."""

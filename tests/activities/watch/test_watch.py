@@ -20,6 +20,7 @@ from temporalio.testing import ActivityEnvironment
 
 from activities.tasks import WatchResult, WatchTask
 from activities.watch import streams, watch
+from activities.watch.new_mounts import NewMounts
 from activities.watch.watch import API_DOWN, Watch
 from tests.activities.recovery.recoveries import secrets_of
 from tests.activities.scripted import pod_item
@@ -29,7 +30,7 @@ from tests.world.cloud import MemoryCloud
 from wdrip import names
 from wdrip.clients.kubernetes import stream as cluster_stream
 from wdrip.clients.kubernetes.api import MASTER_SETS, NODE_POOLS, NODES, PODS
-from wdrip.clients.kubernetes.stream import ClusterStream, StreamError, StreamProblem
+from wdrip.clients.kubernetes.stream import ClusterStream, StreamError, StreamProblem, WatchedObject
 from wdrip.errors import TemporaryError
 from wdrip.models.cluster.record import ClusterRecord, Endpoints
 from wdrip.security import pki
@@ -258,6 +259,20 @@ async def test_mounts_of_a_starting_pod_are_reported_once(cluster: WatchedCluste
     assert await cluster.wait(before, seconds=0.3, worker=worker) == WatchResult(seen=before)
     for cached, _, _ in worker._streams._cache.values():
         cached.stop()
+
+
+def test_a_directory_is_reported_at_once_and_a_claim_at_most_every_30_seconds() -> None:
+    mounts, now = NewMounts(), datetime.now(UTC)
+
+    def start(volume):
+        pod = WatchedObject("default/db", "1", starting_pod("db", volume))
+        mounts.note(cluster_stream.PENDING_PODS, pod, is_event=True)
+        return mounts.due(now) - now
+
+    assert start({"persistentVolumeClaim": {"claimName": "a"}}) == timedelta()
+    mounts.pop(now)
+    assert start({"persistentVolumeClaim": {"claimName": "b"}}) == timedelta(seconds=30)
+    assert start({"hostPath": {"path": "/srv/db"}}) == timedelta()
 
 
 async def test_pod_that_never_starts_is_no_change_for_each_new_watch(cluster: WatchedCluster) -> None:

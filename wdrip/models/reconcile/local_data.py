@@ -39,10 +39,6 @@ class LocalVolume(WorkflowState):
         pod = f" of pod {self.pods[0].partition('/')[2]}" if self.pods else ""
         return f"claim {self.claim}{pod}"
 
-    def describe_with_name(self) -> str:
-        """Like `describe`, but name the PersistentVolume too: `pv-1 (claim shop/data-db-0 of pod db-0)`."""
-        return f"{self.name} ({self.describe()})" if self.claim and self.name else self.describe()
-
 
 class Mount(WorkflowState):
     """A claim or a directory that a pod was seen to mount on a Node."""

@@ -17,6 +17,7 @@ from starters.runtime.run import DONE, make_main
 from starters.shared.options import context_option, name_argument
 from wdrip import __version__
 from wdrip.errors import InvalidInput
+from wdrip.models.base.files.paths import unwritable_error
 from wdrip.process_exit import exit_process
 
 
@@ -78,7 +79,7 @@ def _check_target(path: str) -> Path:
     try:
         TemporaryFile(dir=target.parent).close()
     except OSError as error:
-        raise _unwritable_error(target, error) from error
+        raise unwritable_error("--write", target, error) from error
     return target
 
 
@@ -103,11 +104,7 @@ def _write_new(target: Path, content: bytes) -> None:
     except OSError as error:
         if created:
             target.unlink()
-        raise _unwritable_error(target, error) from error
-
-
-def _unwritable_error(target: Path, error: OSError) -> InvalidInput:
-    return InvalidInput("--write", f"{target} cannot be written ({error.strerror})", "name another file")
+        raise unwritable_error("--write", target, error) from error
 
 
 main = make_main(command)

@@ -18,7 +18,7 @@ from starters.shared.options import Seconds, context_option, output_option
 from starters.view.documents import TABLES, format_document
 from starters.view.tables import table
 from wdrip.errors import InvalidInput, PermanentError, WdripError
-from wdrip.models.base.files.paths import expand_argument
+from wdrip.models.base.files.paths import expand_argument, unwritable_error
 from wdrip.process_exit import exit_process
 
 if TYPE_CHECKING:
@@ -177,9 +177,7 @@ def export(file: str | None, write: str | None) -> None:
         if not create_file(target, keys):
             raise InvalidInput("FILE", f"{target} exists", "name a new file")
     except OSError as error:
-        raise InvalidInput(
-            "FILE", f"{target} cannot be written ({error.strerror})", "name another file"
-        ) from None
+        raise unwritable_error("FILE", target, error) from None
     _advise(
         f"wrote key {', '.join(keys.ids)} to {target}. Store it on another machine, then check that copy "
         "with `wdrip key verify FILE`"

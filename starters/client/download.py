@@ -12,6 +12,7 @@ from wdrip.clients.oss import Bucket
 from wdrip.errors import InvalidInput, PermanentError, WdripError
 from wdrip.models.backup.index import BackupEntry, ObjectFacts, SecondCopy
 from wdrip.models.backup.timeline import PointInTime
+from wdrip.models.base.files.paths import unwritable_error
 from wdrip.models.config.provider import Provider
 from wdrip.security.snapshot_cipher import decrypt, find_password
 from wdrip.store.backup_secrets import BackupSecrets
@@ -90,16 +91,12 @@ def _require_new(flag: str, path: Path, what: str) -> None:
         raise InvalidInput(flag, f"{path} exists", "name another file")
 
 
-def _unwritable_error(flag: str, path: Path, error: OSError) -> InvalidInput:
-    return InvalidInput(flag, f"{path} cannot be written ({error.strerror})", "name another file")
-
-
 def _write_config(path: Path, text: str) -> None:
     try:
         with open(path, "x", encoding="ascii", opener=partial(os.open, mode=0o600)) as file:
             file.write(text)
     except OSError as error:
-        raise _unwritable_error(_CONFIG_FLAG, path, error) from error
+        raise unwritable_error(_CONFIG_FLAG, path, error) from error
 
 
 def _write_snapshot(
@@ -126,7 +123,7 @@ def _write_snapshot(
             fetched.chmod(0o600)
             fetched.replace(target)
     except OSError as error:
-        raise _unwritable_error("--write", target, error) from error
+        raise unwritable_error("--write", target, error) from error
 
 
 def _second_bucket(provider: Provider, copy: SecondCopy) -> Bucket:

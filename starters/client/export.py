@@ -13,7 +13,7 @@ from typing import IO, Any
 import yaml
 
 from wdrip.errors import InvalidInput
-from wdrip.models.base.files.paths import expand_argument
+from wdrip.models.base.files.paths import expand_argument, unwritable_error
 from wdrip.models.objects.reports import Action, group_warnings
 from wdrip.models.objects.requests import FindRequest
 from wdrip.planning.objects.export import plan_export
@@ -65,9 +65,7 @@ def create_file(path: str) -> Iterator[IO[str]]:
             finally:
                 Path(file.name).unlink(missing_ok=True)
     except OSError as error:
-        raise InvalidInput(
-            "--write", f"{target} cannot be written ({error.strerror})", "name another file"
-        ) from error
+        raise unwritable_error("--write", target, error) from error
 
 
 def write_objects(

@@ -4,7 +4,7 @@ from starters.client.session import open_bucket, require_record
 from starters.runtime.logging import log, log_verbose
 from wdrip import names
 from wdrip.errors import InvalidInput, PermanentError
-from wdrip.models.base.files.paths import expand_argument
+from wdrip.models.base.files.paths import expand_argument, unwritable_error
 from wdrip.models.config.provider import Provider
 from wdrip.security.access import KubeconfigUser
 
@@ -42,6 +42,5 @@ def write_kubeconfig(
     try:
         write(target, kubeconfig, merge=merge)
     except OSError as error:
-        problem = f"{target} cannot be written ({error.strerror})"
-        raise InvalidInput("--write", problem, "name another file") from error
+        raise unwritable_error("--write", target, error) from error
     log(f"write kubeconfig to file [{target}]")

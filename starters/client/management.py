@@ -17,6 +17,7 @@ from wdrip.clients.temporal.connection import connect_service, is_this_installat
 from wdrip.clients.temporal.worker_deployment import live_workers, pinned_build
 from wdrip.clients.temporal.workflow_service import HasService, Service, describe_workflow
 from wdrip.errors import PermanentError, WdripError
+from wdrip.models.base.text import abbreviate_list
 from wdrip.models.cluster.record import ClusterRecord, Phase
 from wdrip.models.config.provider import WdripConfig
 from wdrip.models.deployment import LiveWorker
@@ -191,5 +192,4 @@ def _management_state(
     if why:
         return ManagementState(False, detail=f"{record.name} ({record.phase}) is unmanaged: {why}; {remedy}")
     identities = sorted({worker.identity for worker in workers if not build or worker.build_id == build})
-    more = f" and {len(identities) - 3} more" if len(identities) > 3 else ""
-    return ManagementState(True, by=f"{', '.join(identities[:3])}{more}")
+    return ManagementState(True, by=abbreviate_list(identities))

@@ -6,6 +6,7 @@ from starters.runtime.logging import log
 from starters.runtime.terminal import confirm, wrap_for_terminal
 from starters.runtime.times import format_utc_and_local
 from starters.view.documents import TABLES, format_document
+from wdrip.models.base.text import abbreviate_list
 from wdrip.models.cluster.reference import ClusterRef
 from wdrip.models.recovery.plan import (
     ALLOW_SHARED_RESOURCES,
@@ -174,9 +175,8 @@ def _describe_poolless_machines(plan: RecoveryPlan, sizes: Sizes) -> list[str]:
     added = [name for name, size in sizes.pools.items() if size.at_backup is None and size.now]
     if not (plan.in_place and sizes.recorded and added):
         return []
-    pool_names = ", ".join(added[:3]) + (f" and {len(added) - 3} more" if len(added) > 3 else "")
     return [
-        f"machines of node pools that the backup lacks ({pool_names}) stay until you decide: "
+        f"machines of node pools that the backup lacks ({abbreviate_list(added)}) stay until you decide: "
         "see `wdrip watch`"
     ]
 

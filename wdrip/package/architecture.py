@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import cast
 
 from wdrip.errors import PermanentError
+from wdrip.models.base.text import abbreviate_list
 from wdrip.package.addons import BuiltAddon
 from wdrip.package.build import BuiltPackage
 from wdrip.package.store import Report, cached
@@ -32,9 +33,8 @@ def require_amd64(built: BuiltPackage | BuiltAddon, report: Report) -> None:
         except (tarfile.TarError, EOFError, zlib.error) as error:
             raise PermanentError(f"cannot read {built.archive}: {error}", remedy="build it again") from error
         if foreign:
-            more = f" and {len(foreign) - 3} more" if len(foreign) > 3 else ""
             raise PermanentError(
-                f"{built.archive} has binaries that are not for linux/amd64: {', '.join(foreign[:3])}{more}",
+                f"{built.archive} has binaries that are not for linux/amd64: {abbreviate_list(foreign)}",
                 remedy="check the mirror if you use one, and build the package with an empty cache",
             )
 

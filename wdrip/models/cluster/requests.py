@@ -23,6 +23,7 @@ class CreateRequest(ClusterContext):
 
     model_config = ConfigDict(hide_input_in_errors=True)
 
+    # Only what the user wrote is sent. The worker checks it as a file, in which some keys exclude others.
     config: Annotated[
         ClusterConfig, BeforeValidator(validate_as_user_input(ClusterConfig)), PlainSerializer(dump_named)
     ]

@@ -23,6 +23,7 @@ from typing import Self
 
 from wdrip.models.api.node_pool import DrainPolicy
 from wdrip.models.base.refusal import Refusal
+from wdrip.models.base.text import abbreviate_list
 from wdrip.models.base.times import format_duration
 from wdrip.models.observation.cluster import NodeState
 from wdrip.models.observation.workload import BudgetState, NodeLoad, PodState
@@ -47,7 +48,6 @@ _NOTICE_MARGIN = timedelta(seconds=30)
 _IGNORED_BUDGETS_DELAY = timedelta(minutes=1)
 """During a reclaim, how long the pods of ignored budgets wait for the other pods to leave."""
 
-_MAX_NAMED_PODS = 3
 _MAX_REJECTION_LENGTH = 170
 """Enough for a webhook's name and the start of its message."""
 
@@ -250,7 +250,8 @@ def _plan_timeout(
 
 def _describe_progress(evict: Sequence[PodState], blockers: str) -> str:
     bare = [pod.full_name for pod in evict if not pod.owner]
-    lost = f"; {_list_pods(bare)} {'has' if len(bare) == 1 else 'have'} no controller and will not come back"
+    verb = "has" if len(bare) == 1 else "have"
+    lost = f"; {abbreviate_list(bare)} {verb} no controller and will not come back"
     subject = "1 pod is" if len(evict) == 1 else f"{len(evict)} pods are"
     return f"{subject} being evicted, {blockers}" + (lost if bare else "")
 
@@ -261,17 +262,12 @@ def _describe_blockers(
     parts = []
     for budget in sorted({entry.budget for entry in blocked}):
         pods = [entry.pod for entry in blocked if entry.budget == budget]
-        parts.append(f"PodDisruptionBudget {budget} blocks {_list_pods(pods)}")
+        parts.append(f"PodDisruptionBudget {budget} blocks {abbreviate_list(pods)}")
     if denied:
         more = f" (and {len(denied) - 1} more)" if len(denied) > 1 else ""
         parts.append(denied[0].message[:_MAX_REJECTION_LENGTH] + more)
     if terminating:
         parts.append(
-            f"{_list_pods(terminating)} {'is' if len(terminating) == 1 else 'are'} still terminating"
+            f"{abbreviate_list(terminating)} {'is' if len(terminating) == 1 else 'are'} still terminating"
         )
     return "; ".join(parts) or "nothing blocks the drain"
-
-
-def _list_pods(names: Sequence[str]) -> str:
-    more = f" and {len(names) - _MAX_NAMED_PODS} more" if len(names) > _MAX_NAMED_PODS else ""
-    return ", ".join(names[:_MAX_NAMED_PODS]) + more

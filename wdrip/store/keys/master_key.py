@@ -8,6 +8,7 @@ from pathlib import Path
 from wdrip.clients.oss import Bucket
 from wdrip.errors import InvalidInput
 from wdrip.models.base.stored import NotUnderstoodError
+from wdrip.models.base.text import abbreviate_list
 from wdrip.models.config.provider import Provider
 from wdrip.models.keys import KeyIndex, KeyState
 from wdrip.planning.keys import SAVE_A_COPY
@@ -131,8 +132,7 @@ def require_nothing_encrypted(path: Path, bucket: Bucket) -> None:
     """Raise InvalidInput about the missing file `path` if the bucket has encrypted secrets."""
     encrypted = list_encrypted_objects(bucket)
     if encrypted:
-        more = f" and {len(encrypted) - 1} more" if len(encrypted) > 1 else ""
-        raise missing_file_error(path, f"; bucket {bucket.name} has {encrypted[0]}{more}")
+        raise missing_file_error(path, f"; bucket {bucket.name} has {abbreviate_list(encrypted, 1)}")
 
 
 def generation_disabled_error(path: Path) -> InvalidInput:

@@ -1,4 +1,4 @@
-"""Expands and checks the file paths in a user's configuration."""
+"""Expands and checks the file paths in a user's configuration and arguments."""
 
 import os
 import re
@@ -28,6 +28,10 @@ def expand_argument(field: str, path: str | Path) -> Path:
     except RuntimeError:
         problem = f"the home directory in {path} is unknown"
         raise InvalidInput(field, problem, "begin the path with `~/`, or write it in full") from None
+
+
+def unwritable_error(field: str, path: Path, error: OSError) -> InvalidInput:
+    return InvalidInput(field, f"{path} cannot be written ({error.strerror})", "name another file")
 
 
 def expand_path(field: str, text: str, folder: Path, environment: Mapping[str, str]) -> Path:

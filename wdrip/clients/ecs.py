@@ -202,17 +202,12 @@ class EcsClient(AssistantClient):
         return list(types)
 
     def _list_instance_types(self) -> list[InstanceType]:
-        types: list[InstanceType] = []
-        token: str | None = None
-        while True:
-            request = self._models.DescribeInstanceTypesRequest(
-                max_results=_TYPES_PAGE_SIZE, next_token=token
-            )
-            body = self._call(self._ecs.describe_instance_types, request, "list the instance types")
-            types += map(_parse_instance_type, sdk_list(body.instance_types, "instance_type"))
-            token = body.next_token
-            if not token:
-                return types
+        request = self._models.DescribeInstanceTypesRequest(max_results=_TYPES_PAGE_SIZE)
+        return [
+            _parse_instance_type(entry)
+            for page in self._pages(self._ecs.describe_instance_types, request, "list the instance types")
+            for entry in sdk_list(page.instance_types, "instance_type")
+        ]
 
     def run_instance(
         self,
@@ -421,59 +416,50 @@ class EcsClient(AssistantClient):
                 instance_event_cycle_status=["Scheduled", "Inquiring", "Executing"],
                 max_results=_PAGE_SIZE,
             )
-            while True:
-                body = self._call(
-                    self._ecs.describe_instance_history_events, request, "read the planned maintenance"
+            operation = self._ecs.describe_instance_history_events
+            events += [
+                SystemEvent(
+                    instance_id=entry.instance_id,
+                    type=entry.event_type.name,
+                    status=entry.event_cycle_status.name,
+                    not_before=parse_time(entry.not_before),
                 )
-                events += [
-                    SystemEvent(
-                        instance_id=entry.instance_id,
-                        type=entry.event_type.name,
-                        status=entry.event_cycle_status.name,
-                        not_before=parse_time(entry.not_before),
-                    )
-                    for entry in sdk_list(body.instance_system_event_set, "instance_system_event_type")
-                ]
-                if not body.next_token:
-                    break
-                request.next_token = body.next_token
+                for page in self._pages(operation, request, "read the planned maintenance")
+                for entry in sdk_list(page.instance_system_event_set, "instance_system_event_type")
+            ]
         return events
 
     def _list_instances(
         self, ids: Sequence[str] | None, tags: Mapping[str, str], lock_reason: str | None = None
     ) -> Iterator[Instance]:
         models = self._models
-        token: str | None = None
-        while True:
-            request = models.DescribeInstancesRequest(
-                region_id=self._region,
-                lock_reason=lock_reason,
-                instance_ids=None if ids is None else json.dumps(list(ids)),
-                tag=[models.DescribeInstancesRequestTag(key=key, value=tags[key]) for key in tags] or None,
-                max_results=_PAGE_SIZE,
-                next_token=token,
-            )
-            body = self._call(self._ecs.describe_instances, request, "list machines")
-            yield from (_parse_instance(entry) for entry in sdk_list(body.instances, "instance"))
-            token = body.next_token
-            if not token:
-                return
+        request = models.DescribeInstancesRequest(
+            region_id=self._region,
+            lock_reason=lock_reason,
+            instance_ids=None if ids is None else json.dumps(list(ids)),
+            tag=[models.DescribeInstancesRequestTag(key=key, value=tags[key]) for key in tags] or None,
+            max_results=_PAGE_SIZE,
+        )
+        for page in self._pages(self._ecs.describe_instances, request, "list machines"):
+            yield from map(_parse_instance, sdk_list(page.instances, "instance"))
 
     def _list_tagged_ids(self, tags: Mapping[str, str]) -> set[str]:
-        models, instance_ids = self._models, set[str]()
-        token: str | None = None
+        request = self._models.ListTagResourcesRequest(
+            region_id=self._region,
+            resource_type="instance",
+            tag=[self._models.ListTagResourcesRequestTag(key=key, value=tags[key]) for key in tags],
+        )
+        pages = self._pages(self._ecs.list_tag_resources, request, "list machines by their tags")
+        return {row.resource_id for page in pages for row in sdk_list(page.tag_resources, "tag_resource")}
+
+    def _pages(self, operation: Callable[[Any], Any], request: Any, action: str) -> Iterator[Any]:
+        """Yield the body of each page of a list."""
         while True:
-            request = models.ListTagResourcesRequest(
-                region_id=self._region,
-                resource_type="instance",
-                tag=[models.ListTagResourcesRequestTag(key=key, value=tags[key]) for key in tags],
-                next_token=token,
-            )
-            body = self._call(self._ecs.list_tag_resources, request, "list machines by their tags")
-            instance_ids.update(row.resource_id for row in sdk_list(body.tag_resources, "tag_resource"))
-            token = body.next_token
-            if not token:
-                return instance_ids
+            page = self._call(operation, request, action)
+            yield page
+            if not page.next_token:
+                return
+            request.next_token = page.next_token
 
     def _call_idempotent(self, operation: Callable[[Any], Any], request: Any, action: str) -> Any:
         """Make a call that must take effect only once.

@@ -6,8 +6,8 @@ from posixpath import normpath
 from wdrip.clients.kubernetes.objects.fields import get_list, get_map
 from wdrip.clients.kubernetes.objects.pods import pod_state
 from wdrip.clients.kubernetes.stream import NODE_POOLS, PENDING_PODS, Kind, WatchedObject, reject_malformed
-from wdrip.models.reconcile.local_data import Mount
-from wdrip.planning.facts.local_data import MAX_NEW_MOUNTS, note_pods
+from wdrip.models.reconcile.local_data import MAX_NEW_MOUNTS, Mount
+from wdrip.planning.facts.local_data import note_pods
 
 REPORT_EVERY = timedelta(seconds=30)
 """How often new claims alone cause a pass. Most are on network volumes, and some workloads make many."""

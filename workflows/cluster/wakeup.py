@@ -12,8 +12,8 @@ with workflow.unsafe.imports_passed_through():
     from activities.tasks import WatchResult, WatchTask
     from activities.watch.watch import Watch
     from wdrip.models.cluster.record import ClusterKey
+    from wdrip.models.reconcile.local_data import MAX_NEW_MOUNTS
     from wdrip.names import Queue
-    from wdrip.planning.facts.local_data import MAX_NEW_MOUNTS
 from workflows.cluster.state import ReconcileState
 from workflows.common.failures import describe_failure
 from workflows.common.run_activity import ABANDON, RETRY, get_task_queue, ignore_result, run_activity

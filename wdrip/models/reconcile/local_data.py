@@ -3,6 +3,9 @@
 from wdrip.models.base.text import Text
 from wdrip.models.base.workflow_state import WorkflowState
 
+MAX_NEW_MOUNTS = 100
+"""How many mounts wait for the next pass. That pass finds the others if their pods still exist."""
+
 
 class LocalVolume(WorkflowState):
     """Data that exists only on one Node: a PersistentVolume, or a `hostPath` in a pod's own spec."""

@@ -19,9 +19,6 @@ from wdrip.planning.workloads.host_paths import find_directories, is_job, may_ha
 MAX_VOLUMES = 10
 """Of each kind that `_select_to_remember` limits, for each machine. One is enough to hold it."""
 
-MAX_NEW_MOUNTS = 100
-"""How many mounts wait for the next pass. That pass finds the others if their pods still exist."""
-
 MAX_ABSENT = 200
 """For how many machines that ECS does not list the data is remembered. ECS may omit one by mistake."""
 

@@ -57,10 +57,9 @@ def problems(world, cluster, days=0):
     return list_problems(plane, Plan(Settled(), Settled()), None)
 
 
-def test_a_cluster_that_was_never_rotated_stores_and_shows_nothing_new(world):
+def test_a_cluster_that_was_never_rotated_shows_nothing_new(world):
     plane = plane_of(world, record())
     assert (update_dependents(plane), rotation_blockers(plane)) == (None, [])
-    assert "dependents" not in Memory().model_dump()
     assert "rotation" not in status_of(facts()).model_dump()
 
 

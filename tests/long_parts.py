@@ -64,7 +64,7 @@ PARTS = {
     "create": Part(
         "interrupted creates, contexts, own network, growth",
         25,
-        _e2e("create", "interruptions", "contexts", "own_network"),
+        _e2e("create", "interruptions", "contexts", "own_network", "long_configuration"),
     ),
     "nodes": Part(
         "scripts on machines, the pod network, built packages",

@@ -98,7 +98,7 @@ def test_only_a_pod_that_has_run_with_the_old_ca_needs_a_restart():
 
 
 def test_a_pass_reads_secrets_and_pods_only_while_a_rotation_waits(cloud, run, record, waiting):
-    assert "dependents" not in observe_once(cloud, run, record).model_dump_json()
+    assert observe_once(cloud, run, record).observation.dependents is None
     observed = observe_once(cloud, run, waiting)
     assert listed(observed.observation.dependents.lists) == {"tokenSecrets": ["ci/old"], "pods": ["shop/old"]}
     assert cloud.api.token_secrets[0]["data"]["token"] not in observed.model_dump_json()

@@ -605,7 +605,7 @@ async def test_pass_after_a_wait_gets_its_due_time(stage: Stage, monkeypatch: py
         elif event.HasField("timer_started_event_attributes"):
             timers.append(now + event.timer_started_event_attributes.start_to_fire_timeout.ToTimedelta())
         elif scheduled.activity_type.name == "reconcile_pass":
-            found = json.loads(scheduled.input.payloads[0].data)["due"]
+            found = json.loads(scheduled.input.payloads[0].data).get("due")
             due += [datetime.fromisoformat(found)] if found else []
     assert due
     assert min(abs(due[-1] - end) for end in timers) < timedelta(milliseconds=10)

@@ -112,7 +112,7 @@ def test_probes_without_a_result_report_nothing_and_stop(cluster, cloud, monkeyp
 def test_old_worker_nodes_are_left_alone(cluster):
     cluster.observe("", minutes=61)
     assert not cluster.probes
-    assert "network_check" not in cluster.memory.model_dump()
+    assert cluster.memory.network_check is None
 
 
 def test_paused_and_unready_nodes_do_not_probe(cluster):

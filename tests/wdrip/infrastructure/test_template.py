@@ -48,7 +48,7 @@ def test_ros_makes_the_stack_and_its_outputs_are_complete(ros: Ros) -> None:
     outputs = parse_stack_outputs(stack.stack_id, ros.outputs(stack.stack_id))
     assert outputs.stack_id == stack.stack_id
     assert set(outputs.vswitch_ids) == {"cn-hangzhou-k"}
-    assert all(outputs.model_dump().values())
+    assert [name for name, value in outputs if not value] == ["deployment_set_id"]
     assert outputs.private_endpoint != outputs.public_endpoint
     assert outputs.master_role == f"{NAME}-master-role"
 

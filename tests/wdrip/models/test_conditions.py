@@ -1,7 +1,6 @@
 """Condition types and reasons are defined once, and the docs agree with the definition."""
 
 import ast
-import json
 import re
 from pathlib import Path
 
@@ -11,7 +10,6 @@ from hack.conditions_reference import meanings, reference
 from wdrip.models.api.condition_reasons import CLUSTER_REASONS, MASTER_SET_CONDITIONS, NODE_POOL_CONDITIONS
 from wdrip.models.api.conditions import Condition, ConditionType, Reason
 from wdrip.models.api.node_pool import PoolPhase
-from wdrip.models.reconcile.decision import Wait
 from wdrip.models.reconcile.memory import Obstacle
 
 ROOT = Path(__file__).parents[3]
@@ -80,20 +78,8 @@ def test_every_pool_phase_is_a_reason_of_ready():
 
 
 def test_reason_of_another_version_is_read():
-    assert Wait.model_validate({"reason": "m", "condition": "Future"}).reason_code == "Future"
     assert Obstacle.model_validate({"reason": "Future", "message": "m"}).reason == "Future"
     assert Condition.model_validate({"type": "New", "status": "True", "reason": "Future"}).reason == "Future"
-
-
-def test_wait_is_serialized_with_the_field_names_of_recorded_histories():
-    from temporalio.contrib.pydantic import pydantic_data_converter
-
-    converter = pydantic_data_converter.payload_converter
-    wait = Wait(message="etcd is full", reason_code=Reason.ETCD_FULL)
-    [payload] = converter.to_payloads([wait])
-    recorded = {"kind": "wait", "reason": "etcd is full", "until": None, "condition": "EtcdFull"}
-    assert json.loads(payload.data) == recorded
-    assert converter.from_payloads([payload], [Wait]) == [wait]
 
 
 def test_conditions_page_is_up_to_date():

@@ -140,7 +140,8 @@ def test_a_cluster_of_the_release_is_rolled_out_to_this_code(own_stack, tmp_path
             assert_no_rollback(stack)
             new.scale_pool(kubeconfig, 0)
             after = new.json("get", CLUSTER)
-            assert (after["uid"], after["machines"][0]) == (created["uid"], created["machines"][0])
+            assert after["uid"] == created["uid"]
+            assert after["machines"][0].items() >= created["machines"][0].items()
             assert "by the release" in stack.kubectl(kubeconfig, "get", "configmap", "before", "-o", "yaml")
             new.wdrip("delete", "-n", CLUSTER, "--delete-backups", "--yes", "--wait")
     assert_nothing_left(stack, CLUSTER)

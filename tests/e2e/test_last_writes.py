@@ -133,17 +133,21 @@ def test_three_masters_lose_no_acknowledged_write(cluster):
 
 
 def test_the_last_of_three_masters_is_read_after_it_has_restarted_without_a_quorum(cluster):
+    cluster.scale_masters(3)
     cluster.await_healthy(3)
     last, *released = cluster.masters()
     cluster.stack.wdrip("backup", NAME)
     cluster.stack.wdrip("pause", NAME)
+    # The recorder of a stopped service would pass its lock to the next master. A frozen one keeps it.
+    freeze = "#!/bin/bash\nsystemctl disable wdrip-recorder; systemctl kill --signal=STOP wdrip-recorder"
     for master in (last, *released):
-        cluster.succeed(master.instance_id, "#!/bin/bash\nsystemctl disable --now wdrip-recorder")
+        cluster.succeed(master.instance_id, freeze)
     cluster.kubectl("create", "configmap", "on-one-disk")
-    cluster.kubectl("get", "configmap", "on-one-disk")
+    # With the next write, every member stores that this one is committed.
+    cluster.kubectl("create", "configmap", "next")
     for master in released:
         cluster.ecs.delete_instance(master.instance_id)
-    cluster.ecs.stop_instance(last.instance_id)
+    cluster.ecs.stop_instance(last.instance_id, force=True)
     cluster.stack.until(lambda: cluster.ecs.instance(last.instance_id).status == "Stopped", 120, "the stop")
 
     cluster.stack.wdrip("recover", NAME, "--yes", seconds=900)

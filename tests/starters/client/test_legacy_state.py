@@ -87,7 +87,8 @@ def test_memory_of_a_large_cluster_is_trimmed_to_the_state_limits() -> None:
 
     assert len(state.model_dump_json().encode()) <= MAX_STATE_BYTES
     assert state.reconcile.seed is not None
-    assert [one.subject for one in state.reconcile.seed.attempts] == nodes[800 - 2 * MAX_ATTEMPTS : 800]
+    kept = [one.model_dump(exclude={"cause"}) for one in state.reconcile.seed.attempts]
+    assert kept == [one.model_dump(exclude={"cause"}) for one in failed[-2 * MAX_ATTEMPTS :]]
     assert state.reconcile.seed.first_seen == symptoms
 
 

@@ -111,7 +111,13 @@ class RecoveryLastChanges(ActivityGroup):
             read_at = reached.time if reached.has_quorum else task.backup.taken_at
             # If the masters are gone by now, the result must not claim to have all their changes.
             incomplete = reached.model_copy(update={"source": "", "has_quorum": False})
-            return self._copy(task, incomplete, reports, read_at)
+            result = self._copy(task, incomplete, reports, read_at)
+            asked = {*reached.answered, *reached.silent, *reached.stopped}
+            missing = sorted(asked.difference(master.instance_id for master in reports.answered))
+            if result.has_quorum or not missing:
+                return result
+            unread = tuple(instance.instance_id for instance in self._ecs(task).instances(ids=missing))
+            return result.model_copy(update={"unread": unread})
 
     @stage_activity
     def unfence_old_masters(self, task: StageCall) -> None:

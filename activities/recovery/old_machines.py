@@ -144,6 +144,7 @@ def _list_deletable(
     """Return the ids of the old machines that have no local data, or whose data a user has given up.
 
     What an earlier recovery has stopped is left out: only that recovery could still read its data.
+    So is a master whose etcd may have writes that this recovery could not read.
     has_begun: an earlier attempt of this stage may have stopped the API servers.
     """
     plan, attempt_id = task.plan, task.attempt_id
@@ -157,6 +158,8 @@ def _list_deletable(
     # A request to an API server that is down, or that refuses writes by now, would prolong the outage.
     is_down = has_begun or plan.only_while_lost or plan.takes_last_changes
     protected = set(read_protected_data(clients, task.record, plan, served, live=not is_down))
+    if task.last_changes:
+        protected.update(task.last_changes.unread)
     if not plan.deletes_volumes:
         # The offer has promised to hold these, and the memory may be older than the offer.
         protected.update(plan.shown_volumes)

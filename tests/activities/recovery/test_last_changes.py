@@ -209,7 +209,8 @@ def test_a_stopped_master_that_does_not_boot_does_not_end_the_recovery(old, reco
     monkeypatch.setattr(last_changes, "BOOT_SECONDS", 0.05)
     old.add("i-1", status="Stopped")
     old.machines.hung.add("i-1")
-    assert (old.recover().source, recovery.operations()) == ("", [])
+    result = old.recover()
+    assert (result.source, result.unread, recovery.operations()) == ("", ("i-1",), [])
 
 
 def test_masters_that_cannot_start_cost_no_command_and_the_result_says_what_was_restored(old, recovery):
@@ -218,7 +219,7 @@ def test_masters_that_cannot_start_cost_no_command_and_the_result_says_what_was_
     result = old.recover()
     assert recovery.operations() == []
     time = f"{old.task.backup.taken_at:%Y-%m-%d %H:%M:%S}"
-    assert f"up to revision 100 at {time} UTC; no old master could be read" in result.describe()
+    assert f"up to revision 100 at {time} UTC; held, because later ones" in result.describe()
 
 
 def test_a_master_that_is_lost_between_the_passes_is_not_said_to_be_restored_completely(old):
@@ -226,7 +227,8 @@ def test_a_master_that_is_lost_between_the_passes_is_not_said_to_be_restored_com
     old.run("catch_up")
     del old.machines.machines["i-1"]
     result = old.run("take_last_changes")
-    assert (result.revision, result.has_quorum) == (102, False)
+    assert (result.revision, result.has_quorum, result.unread) == (102, False, ())
+    assert "no old master could be read" in result.describe()
 
 
 def test_a_frozen_master_is_rebooted_and_read(old, recovery, monkeypatch):

@@ -19,6 +19,7 @@ from wdrip import names
 from wdrip.errors import TemporaryError
 from wdrip.models.backup.index import Quality
 from wdrip.models.reconcile.local_data import LocalVolume, NodeData
+from wdrip.models.recovery.last_changes import LastChanges
 from wdrip.planning.masters.held import NODE_LOST, SUBSCRIPTION
 from wdrip.planning.recovery.local_data import with_local_volumes
 
@@ -72,10 +73,10 @@ def consent(plan):
     return plan.model_copy(update={"deletes_volumes": True})
 
 
-def stop(recovery, plan):
+def stop(recovery, plan, last_changes=None):
     """Stop the old machines, and return the task that retires them."""
     new = recovery.add("i-new", names.ROLE_COMING, recovery=ATTEMPT)
-    task = recovery.task(plan.backup, new).model_copy(update={"plan": plan})
+    task = recovery.task(plan.backup, new).model_copy(update={"plan": plan, "last_changes": last_changes})
     ids = recovery.run(OldMachines(recovery.cloud.clients()).stop_old_machines, task)
     recovery.cloud.api.down = 0
     consented = plan.consented_volumes
@@ -282,3 +283,9 @@ def test_a_machine_that_is_already_held_keeps_running_and_stays_held(recovery, a
     task = recovery.task(plan.backup, recovery.cloud.machines.machines["i-new"])
     recovery.run(RecoveryMasters(recovery.cloud.clients()).remove_stale_nodes, task)
     assert NODE not in recovery.script("clean-after-restore")
+
+
+def test_a_master_whose_last_changes_could_not_be_read_is_held(recovery, api):
+    clear(api)
+    unread = LastChanges(revision=100, time=datetime.now(UTC), unread=("i-m1",))
+    assert retire(recovery, stop(recovery, make_offer(recovery), unread)) == HELD

@@ -38,12 +38,17 @@ class LastChanges(BaseModel):
     """The instance ids of the other old masters that ECS reports as running."""
     stopped: tuple[str, ...] = ()
     """The instance ids of the stopped or silent masters that are booted to be read, for lack of a quorum."""
+    unread: tuple[str, ...] = ()
+    """The instance ids of the masters that could not be read although they may have later changes."""
 
     def describe(self) -> str:
         """Say up to which revision and time the cluster was restored."""
         until = f"up to revision {self.revision} at {self.time:%Y-%m-%d %H:%M:%S} UTC"
         if self.has_quorum:
             return f"restored all changes of the old masters, {until}"
+        if self.unread:
+            held = ", ".join(self.unread)
+            return f"restored the changes {until}; held, because later ones could not be read there: {held}"
         if self.source:
             return f"restored the changes {until}; {self.source} had no later ones, and etcd had no quorum"
         return f"restored the changes {until}; no old master could be read for later ones"

@@ -16,7 +16,7 @@ serve_copy() {
     exec 6>"$COPY.lock"
     flock 6
     rm -rf "$COPY"
-    (($(free_bytes "$SNAPSHOTS") > 2 * $(du --summarize --bytes "$MEMBER_DATA" | cut -f1))) || return
+    needs_space $((2 * $(du --summarize --bytes "$MEMBER_DATA" | cut -f1)))
     say "reading a copy of the member's data"
     systemctl stop etcd || return
     cp --archive "$MEMBER_DATA" "$COPY" || copied=$?

@@ -173,6 +173,7 @@ def test_a_survivor_without_a_quorum_is_read_if_a_reboot_does_not_help_the_other
     assert recovery.machine("i-2") == (names.ROLE_MASTER, "Running")
     assert "up to revision 102" in result.describe()
     assert "i-1 had no later ones" in result.describe()
+    assert result.describe().endswith("the unread masters are held: i-2")
 
 
 @pytest.mark.parametrize("masters", [["i-1"], ["i-1", "i-2", "i-3"]], ids=["one master", "three masters"])
@@ -219,7 +220,7 @@ def test_masters_that_cannot_start_cost_no_command_and_the_result_says_what_was_
     result = old.recover()
     assert recovery.operations() == []
     time = f"{old.task.backup.taken_at:%Y-%m-%d %H:%M:%S}"
-    assert f"up to revision 100 at {time} UTC; held, because later ones" in result.describe()
+    assert f"up to revision 100 at {time} UTC; no old master could be read" in result.describe()
 
 
 def test_a_master_that_is_lost_between_the_passes_is_not_said_to_be_restored_completely(old):

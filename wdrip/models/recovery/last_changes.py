@@ -46,9 +46,9 @@ class LastChanges(BaseModel):
         until = f"up to revision {self.revision} at {self.time:%Y-%m-%d %H:%M:%S} UTC"
         if self.has_quorum:
             return f"restored all changes of the old masters, {until}"
-        if self.unread:
-            held = ", ".join(self.unread)
-            return f"restored the changes {until}; held, because later ones could not be read there: {held}"
         if self.source:
-            return f"restored the changes {until}; {self.source} had no later ones, and etcd had no quorum"
-        return f"restored the changes {until}; no old master could be read for later ones"
+            later = f"{self.source} had no later ones, and etcd had no quorum"
+        else:
+            later = "no old master could be read for later ones"
+        held = f"; the unread masters are held: {', '.join(self.unread)}" if self.unread else ""
+        return f"restored the changes {until}; {later}{held}"

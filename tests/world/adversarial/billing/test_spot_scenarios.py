@@ -98,10 +98,9 @@ def test_machine_that_could_not_join_again_keeps_its_disk_until_the_pool_is_corr
         stage.finish()
 
 
-def test_machine_keeps_its_disk_if_the_labels_of_its_pool_are_too_long_for_a_join():
+def test_machine_keeps_its_disk_if_a_kubelet_may_not_set_a_label_of_its_pool():
     with BillingStage(1, 3) as stage:
-        domain = ".".join(["d" * 60] * 4)
-        stage.patch_pool({"labels": {f"{domain}/{'k' * 60}{number}": "v" * 60 for number in range(64)}})
+        stage.patch_pool({"labels": {"node-role.kubernetes.io/worker": "true"}})
         stage.obstructed, broken = True, stage.cluster.workers(POOL)[0]
         settle(stage, happens.Breaks(100, 1, StepKind.REPLACE_SYSTEM_DISK), minutes=20)
         assert stage.loop.memory.last(broken.id, StepKind.REPLACE_SYSTEM_DISK) is None

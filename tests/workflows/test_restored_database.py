@@ -117,7 +117,7 @@ async def test_pause_after_an_upgrade_changes_only_the_pause(database: Database)
     await Update(stage.client, stage.name, send, Accepted).result()
     assert stored(stage).pause is not None
     assert stored(stage).software == NEW
-    assert content(stored(stage), "pause") == content(upgraded)
+    assert content(stored(stage)) | {"pause": None} == content(upgraded)
 
 
 @pytest.mark.long

@@ -15,8 +15,7 @@ from wdrip.errors import InvalidInput, WdripError
 from wdrip.models.cluster.local_data import LocalData, MachinesTask
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import MachineState
-from wdrip.models.observation.workload import LOST_VOLUMES
-from wdrip.planning.masters.held import NODE_LOST
+from wdrip.planning.masters.held import LOST_DATA, NODE_LOST
 from wdrip.planning.workloads.consent import make_consent_tag
 from wdrip.planning.workloads.losses import list_losses, select_machines
 
@@ -72,12 +71,12 @@ def read_losses(
     """Return the local data that is lost with these machines.
 
     only_known: leave out the machines on which data merely cannot be ruled out.
-    lost: the instance ids of the machines that are held because the cluster may have lost their volumes.
+    lost: the instance ids of the machines that are held because the cluster may have lost their data.
     """
     data = read_cluster_data(clients, record, [machine.node_name for machine in machines])
     for machine in machines:
         if machine.instance_id in lost and not data[machine.node_name].volumes:
-            data[machine.node_name] = LOST_VOLUMES
+            data[machine.node_name] = LOST_DATA
     if only_known:
         machines = [machine for machine in machines if data[machine.node_name].volumes]
     return list_losses(machines, data, *read_consent(clients, record))

@@ -42,7 +42,13 @@ from wdrip.nodes import last_changes as operations
 from wdrip.nodes.backup_operations import parse_uploaded_parts
 from wdrip.nodes.launcher import NodeOperation
 from wdrip.nodes.replay import replay_changes
-from wdrip.planning.backup.last_changes import choose_source, demote_outdated, list_trusted_members
+from wdrip.planning.backup.last_changes import (
+    choose_masters_to_boot,
+    choose_source,
+    demote_outdated,
+    list_trusted_members,
+    list_unread,
+)
 from wdrip.store.last_changes import read_exported_changes
 
 ATTEMPTS = 5
@@ -63,6 +69,8 @@ class _Reports(NamedTuple):
 
     answered: list[MachineState]
     members: list[OldMember]
+    empty: list[str]
+    """The instance ids of the masters that have no data of etcd."""
 
     @property
     def has_quorum(self) -> bool:
@@ -83,16 +91,19 @@ class RecoveryLastChanges(ActivityGroup):
             )
             if is_serving and not reports.has_quorum:
                 raise TemporaryError("the API server works, but no master reports a working etcd member")
-            silent = [master for master in masters if master not in reports.answered]
-            # Healing has already rebooted the masters of a cluster whose quorum it calls lost.
-            stopped += [] if task.plan.only_while_lost else silent
+            silent = tuple(master.instance_id for master in masters if master not in reports.answered)
             point = task.plan.point
             planned = LastChanges(
                 revision=(point or task.backup).revision,
                 time=point.time if point else task.backup.taken_at,
                 answered=tuple(master.instance_id for master in reports.answered),
-                silent=tuple(master.instance_id for master in silent),
-                stopped=() if reports.has_quorum else tuple(master.instance_id for master in stopped),
+                silent=silent,
+                stopped=choose_masters_to_boot(
+                    [master.instance_id for master in stopped],
+                    silent,
+                    has_quorum=reports.has_quorum,
+                    were_rebooted=task.plan.only_while_lost,
+                ),
             )
             return self._copy(task, planned, reports, task.backup.taken_at)
 
@@ -112,9 +123,8 @@ class RecoveryLastChanges(ActivityGroup):
             # If the masters are gone by now, the result must not claim to have all their changes.
             incomplete = reached.model_copy(update={"source": "", "has_quorum": False})
             result = self._copy(task, incomplete, reports, read_at)
-            asked = {*reached.answered, *reached.silent, *reached.stopped}
-            missing = sorted(asked.difference(master.instance_id for master in reports.answered))
-            if result.has_quorum or not missing:
+            missing = list_unread(result, reports.members, reports.empty)
+            if not missing:
                 return result
             unread = tuple(instance.instance_id for instance in self._ecs(task).instances(ids=missing))
             return result.model_copy(update={"unread": unread})
@@ -171,7 +181,7 @@ class RecoveryLastChanges(ActivityGroup):
     ) -> _Reports:
         ecs = self._ecs(task)
 
-        def ask(master: MachineState) -> tuple[bool, OldMember | None]:
+        def ask(master: MachineState) -> tuple[str | None, OldMember | None]:
             operation = operations.inspect_old_master(
                 master.private_ip,
                 fence=fence,
@@ -180,12 +190,14 @@ class RecoveryLastChanges(ActivityGroup):
                 starts_member=bool(fence) and not expects_quorum,
             )
             output = _query(ecs, master.instance_id, operation)
-            return output is not None, operations.parse_member(output or "", master, clock.now())
+            return output, operations.parse_member(output or "", master, clock.now())
 
         answers = run_parallel([partial(ask, master) for master in masters], len(masters))
+        outputs = [(master, output) for master, (output, _) in zip(masters, answers, strict=True)]
         return _Reports(
-            answered=[master for master, (answered, _) in zip(masters, answers, strict=True) if answered],
+            answered=[master for master, output in outputs if output is not None],
             members=[member for _, member in answers if member is not None],
+            empty=[master.instance_id for master, output in outputs if operations.is_empty(output or "")],
         )
 
     def _copy(

@@ -68,6 +68,11 @@ def parse_member(output: str, machine: MachineState, now: datetime) -> OldMember
     )
 
 
+def is_empty(output: str) -> bool:
+    """Return whether the output of `inspect_old_master` says that the master has no data of etcd."""
+    return "wdrip-empty" in output.splitlines()
+
+
 def unfence_api_server(fence: str) -> NodeOperation:
     """Start the kubelet, and so the API server. A later command with the same `fence` stops neither."""
     return render("unfence-api-server", {"FENCE": fence}, caches_success=False)

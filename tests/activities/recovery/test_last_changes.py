@@ -40,7 +40,7 @@ class OldMasters:
     def __init__(self, recovery):
         self.recovery, self.machines = recovery, recovery.cloud.machines
         self.revision, self.has_quorum = 102, True
-        self.replayed = []
+        self.replayed, self.reports = [], {}
         self.running_at_fence = set()
         self._scripted, self.machines.command_result = self.machines.command_result, self._answer
         bucket = recovery.cloud.oss
@@ -85,7 +85,7 @@ class OldMasters:
             running = (key for key, machine in self.machines.machines.items() if machine.status == "Running")
             self.running_at_fence = set(running) - {"i-new"}
         member = f"wdrip-member abc {self.revision} {json.dumps(self.has_quorum)} 999999999"
-        output = self._export(script) if name == EXPORT else member
+        output = self._export(script) if name == EXPORT else self.reports.get(instance_id, member)
         return CommandResult(instance_id, "Success", 0, output, 0, "", "")
 
     def _export(self, script):
@@ -230,6 +230,13 @@ def test_a_master_that_is_lost_between_the_passes_is_not_said_to_be_restored_com
     result = old.run("take_last_changes")
     assert (result.revision, result.has_quorum, result.unread) == (102, False, ())
     assert "no old master could be read" in result.describe()
+
+
+@pytest.mark.parametrize(("report", "unread"), [("etcd does not respond", ("i-1",)), ("wdrip-empty", ())])
+def test_a_master_whose_etcd_does_not_respond_is_unread_unless_it_has_no_data(old, recovery, report, unread):
+    old.add("i-1")
+    old.reports["i-1"], recovery.cloud.api.down = report, 1
+    assert old.recover().unread == unread
 
 
 def test_a_frozen_master_is_rebooted_and_read(old, recovery, monkeypatch):

@@ -205,9 +205,22 @@ def test_the_fence_stops_the_api_server_unless_it_arrives_after_the_rollback(old
     assert calls.read_text().split() == ["stop", "stop", "start"]
 
 
-def test_a_master_whose_etcd_is_down_reports_no_member(old):
+@pytest.mark.parametrize(("removed", "is_empty"), [("nothing", False), ("member/wal", False), ("", True)])
+def test_a_master_whose_etcd_is_down_is_empty_only_without_log_and_database(old, removed, is_empty):
+    old.run(f"systemctl stop etcd; rm -rf /var/lib/etcd/member-data/{removed}")
+    output = succeed(old, operations.inspect_old_master(old.ip))
+    assert operations.parse_member(output, MACHINE, datetime.now(UTC)) is None
+    assert operations.is_empty(output) is is_empty
+
+
+def test_a_member_is_not_copied_onto_a_full_disk_and_does_not_count_as_empty(old):
+    old.etcdctl("member", "add", "absent", f"--peer-urls=https://{old.ip}:2390")
     old.run("systemctl stop etcd")
-    assert inspect(old) is None
+    old.program("df", "#!/bin/bash\necho 1000\n")
+    result = old.launch(operations.inspect_old_master(old.ip, starts_member=True))
+    assert "no space" in result.output
+    assert (result.code != 0, operations.is_empty(result.output)) == (True, False)
+    assert not old.path("/var/lib/wdrip/snapshots/member-copy").exists()
 
 
 @pytest.mark.parametrize("has_data", [True, False])

@@ -5,7 +5,7 @@ from datetime import datetime
 from typing import NamedTuple
 
 from wdrip.errors import PermanentError
-from wdrip.models.recovery.last_changes import OldMember
+from wdrip.models.recovery.last_changes import LastChanges, OldMember
 
 
 class Source(NamedTuple):
@@ -29,6 +29,28 @@ def list_trusted_members(
     if agreeing and not is_split:
         return agreeing
     return [member for member in members if member.node_name == backup_member]
+
+
+def choose_masters_to_boot(
+    stopped: Sequence[str], silent: Sequence[str], *, has_quorum: bool, were_rebooted: bool
+) -> tuple[str, ...]:
+    """Return the masters that are booted to be read. A member with a quorum already has all their writes.
+
+    silent: the masters that run no commands, although ECS reports them as running.
+    were_rebooted: healing has already tried to reboot those.
+    """
+    return () if has_quorum else (*stopped, *(() if were_rebooted else silent))
+
+
+def list_unread(result: LastChanges, members: Sequence[OldMember], empty: Collection[str]) -> list[str]:
+    """Return the masters whose disks may have acknowledged writes that `result` lacks.
+
+    empty: the masters that have reported that they have no data of etcd. Silence proves nothing.
+    """
+    if result.has_quorum:
+        return []
+    masters = {*result.answered, *result.silent, *result.stopped}
+    return sorted(masters.difference(empty, (member.instance_id for member in members)))
 
 
 def demote_outdated(members: Sequence[OldMember], revision: int) -> list[OldMember]:

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator
 
 from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.cluster import RetiredMachine
-from wdrip.models.observation.workload import LOST_VOLUMES, VolumeState
+from wdrip.models.observation.workload import VolumeState
 from wdrip.models.reconcile.decision import Act, Target, Wait
 from wdrip.models.reconcile.local_data import LocalVolume, NodeData
 from wdrip.models.reconcile.step_kind import StepKind
@@ -24,7 +24,9 @@ UNKNOWN_VOLUMES = "unknown"
 SUBSCRIPTION = "subscription"
 """The tag's value for a machine that is held only for its subscription."""
 NODE_LOST = "node-lost"
-"""The tag's value if the cluster may have lost the machine's Node or volumes. Only consent ends that hold."""
+"""The tag's value if the cluster may have lost the machine's Node or data. Only consent ends that hold."""
+LOST_DATA = NodeData(unknown="the cluster may lack its PersistentVolumes, or its last writes to etcd")
+"""The data of a machine with that tag, if it shows no volume."""
 
 _WITHOUT_NODE = NodeData(unknown="its Node is gone")
 
@@ -66,7 +68,7 @@ def find_held_data(machine: RetiredMachine) -> NodeData:
     if machine.data.volumes or machine.hold in ("", SUBSCRIPTION):
         return machine.data
     if machine.hold == NODE_LOST:
-        return LOST_VOLUMES
+        return LOST_DATA
     return machine.data if machine.has_node else _WITHOUT_NODE
 
 

@@ -31,6 +31,7 @@ start_member() {
 process=${copy_process:-$(find_member_process)}
 if ((process == 0)) || ! status=$(etcd_at "$endpoint" endpoint status --write-out=json); then
     say "etcd does not respond"
+    has_member_data || [[ -e $MEMBER_DATA/member/snap/db ]] || echo wdrip-empty
     exit 0
 fi
 quorum=false

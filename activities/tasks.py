@@ -18,6 +18,7 @@ from wdrip.models.cluster.record import (
     MachineRecord,
     Versions,
 )
+from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.network import Network
 from wdrip.models.observation.addon import AddonHealth
 from wdrip.models.package import PackageEntry
@@ -36,6 +37,8 @@ class ValidationResult(BaseModel):
     package: str
     """Name of the software package that provides the requested versions."""
     software: PackageEntry | None = None
+    config: ClusterConfig | None = None
+    """The request's configuration, with the safe defaults."""
     image: str = ""
     """The id of the image, if the configuration names a family."""
     continuous_backup: bool | None = None

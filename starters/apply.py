@@ -23,14 +23,22 @@ from wdrip.process_exit import exit_process
     type=click.Path(path_type=Path, allow_dash=True),
     help="The cluster's configuration: a YAML file, or - for standard input.",
 )
+@click.option(
+    "--safe-defaults",
+    is_flag=True,
+    help="Instead of a file: turn on what a new cluster has by default and this one lacks, such as "
+    "encrypted Secrets. Keys that are set to false stay so.",
+)
 @change_options
-def command(name: str | None, config_file: Path | None, **flags: Any) -> int:
+def command(name: str | None, config_file: Path | None, safe_defaults: bool, **flags: Any) -> int:
     """Change a running cluster to match its configuration file.
 
     Shows each difference and its effect, and asks for confirmation. `wdrip get NAME -o config` prints the
     current configuration.
     """
     options = ChangeOptions(**flags)
+    if safe_defaults:
+        return _apply_safe_defaults(name, options, has_file=config_file is not None)
     remedy = "write `wdrip apply --config FILE` or `wdrip apply NAME --stop`"
     if options.stop and config_file is not None:
         raise InvalidInput("--config", "cannot be combined with --stop", remedy)
@@ -51,6 +59,20 @@ def command(name: str | None, config_file: Path | None, **flags: Any) -> int:
     return asyncio.run(
         change_cluster(config.clusterid, ChangeRequest(config=config.without_token()), options)
     )
+
+
+def _apply_safe_defaults(name: str | None, options: ChangeOptions, *, has_file: bool) -> int:
+    remedy = "write `wdrip apply NAME --safe-defaults`"
+    if has_file or options.stop:
+        other = "--config" if has_file else "--stop"
+        raise InvalidInput("--safe-defaults", f"cannot be combined with {other}", remedy)
+    if name is None:
+        raise InvalidInput("--safe-defaults", "needs the cluster's name", remedy)
+    options.require_usable()
+    from starters.shared.change import change_cluster
+    from wdrip.models.change.plan import ChangeRequest
+
+    return asyncio.run(change_cluster(name, ChangeRequest(safe_defaults=True), options))
 
 
 def _stop(name: str | None, options: ChangeOptions) -> int:

@@ -109,6 +109,7 @@ def _is_already_requested(config: "WdripConfig", file: "ClusterFile") -> bool:
 def _require_resumable(record: "ClusterRecord", file: "ClusterFile") -> None:
     """Raise InvalidInput if the cluster failed or is being deleted. Warn if it differs from the file."""
     from wdrip.models.cluster.record import Phase
+    from wdrip.planning.change.differences import keep_safe_defaults
 
     if record.phase in (Phase.FAILED, Phase.DELETING, Phase.DELETED):
         remedy = (
@@ -119,7 +120,8 @@ def _require_resumable(record: "ClusterRecord", file: "ClusterFile") -> None:
     log(f"cluster {record.name} exists, and is {record.phase}")
     # `nodeSetup` cannot be compared: the record has revisions where the file has content.
     stored = record.config.model_dump(by_alias=True, exclude={"node_setup"})
-    from_file = file.config.without_token().model_dump(by_alias=True, exclude={"node_setup"})
+    written = keep_safe_defaults(record.config, file.config.without_token())
+    from_file = written.model_dump(by_alias=True, exclude={"node_setup"})
     # A `continuous` of None means "off" in the record, but "unchanged" in the file.
     stored["backup"]["continuous"] = bool(record.config.backup.continuous)
     if file.config.backup.continuous is None:

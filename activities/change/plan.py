@@ -29,7 +29,7 @@ from wdrip.models.config.node_setup import NodeSetup
 from wdrip.models.config.provider import Provider
 from wdrip.models.observation.cluster import MachineState
 from wdrip.models.package import PackageVersions
-from wdrip.planning.change.differences import with_value
+from wdrip.planning.change.differences import with_safe_defaults, with_value
 from wdrip.planning.change.machines import (
     has_worker_of_other_version,
     list_outdated_masters,
@@ -39,6 +39,7 @@ from wdrip.planning.change.machines import (
 )
 from wdrip.planning.change.plan import plan_request, require_well_formed, with_findings, with_plan_digest
 from wdrip.planning.change.rollback import plan_finalize, plan_rollback, require_rollback
+from wdrip.planning.create.safe_defaults import describe_obstacles
 from wdrip.planning.etcd.quorum import has_quorum
 from wdrip.store.backups import BackupStore
 from wdrip.store.policy_change import warn_of_policy
@@ -102,6 +103,9 @@ def _plan_forward(
             clients.ecs(record.provider), record.config.iaas.image, config.iaas.image
         )
         request = with_value(request, "config.iaas.image", image)
+    elif request.safe_defaults:
+        request = request.model_copy(update={"config": with_safe_defaults(record.config, record.software)})
+        notes = list(describe_obstacles(record.config, record.software))
     plan = plan_request(
         record,
         request,

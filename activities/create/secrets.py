@@ -39,7 +39,7 @@ class Secrets(ActivityGroup):
                     "the uploaded kubeadm token is gone from the bucket; create the cluster again"
                 )
             token = decrypt_object(encrypted, load_key(provider), task.token_reference).decode()
-        bundle = SecretsBundle.new(token).for_encryption(task.record.config.kubernetes.encrypt_secrets)
+        bundle = SecretsBundle.new(token).for_encryption(bool(task.record.config.kubernetes.encrypt_secrets))
         setups = read_uploaded_setups(self._clients, task.record.provider, task.setup_reference)
         bundle = replace(bundle, packages=hashes_to_pin(self._clients, task.record), setups=setups)
         with lock_secrets(bucket, task.record.name, "create"):

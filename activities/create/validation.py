@@ -12,6 +12,8 @@ from wdrip.errors import InvalidInput, UnreachableError
 from wdrip.models.cluster.requests import CreateRequest
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.provider import Provider
+from wdrip.planning.change.differences import with_safe_defaults
+from wdrip.planning.create.safe_defaults import describe_obstacles, describe_plain_disks
 from wdrip.store.keys.wrapped import ensure_copied_key
 from wdrip.store.second_copies import require_second_bucket
 
@@ -49,7 +51,10 @@ class Validation(ActivityGroup):
         choice = candidate.software
         require_second_bucket(provider, config.backup)
         ensure_copied_key(provider, candidate.bucket)
+        config = with_safe_defaults(config, choice.package, is_new=True)
+        notes += [*describe_obstacles(config, choice.package), *describe_plain_disks(config)]
         return ValidationResult(
+            config=config,
             asked=choice.asked,
             actual=choice.actual,
             package=choice.package.name,

@@ -131,7 +131,7 @@ def install_package(clients: Clients, task: NodeTask, *, wait_for_images: bool =
         f"v{package.versions.kubernetes}",
         image_repository(record.config),
         control_plane=not is_worker,
-        reserve_resources=record.config.kubernetes.reserve_resources,
+        reserve_resources=bool(record.config.kubernetes.reserve_resources),
         own_cgroups=any(map(record.config.kubernetes.kubelet.get, ("kubeReservedCgroup", "kubeletCgroups"))),
         own_resolv_conf=record.config.kubernetes.kubelet.get("resolvConf") is not None,
     )

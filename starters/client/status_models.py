@@ -140,6 +140,10 @@ class ClusterStatus(BaseModel):
     """The sandbox machines that are running, and billed, in the cluster's network."""
     offer: str = ""
     """The recovery that waits for approval, as text."""
+    lacks: dict[str, str] = Field(default_factory=dict)
+    """What `wdrip apply NAME --safe-defaults` would add, by key. It does not make the cluster unhealthy."""
+    limits: list[str] = Field(default_factory=list)
+    """The safe defaults that the cluster cannot have, each with the reason."""
     warnings: list[str] = Field(default_factory=list)
     """Problems that need attention but do not make the cluster unhealthy."""
     reminders: list[str] = Field(default_factory=list)

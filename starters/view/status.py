@@ -98,6 +98,11 @@ def tree(status: ClusterStatus, output: str = "table") -> Tree:
         root.add(Text(f"warning: {warning}", "yellow"))
     for reminder in status.reminders:
         root.add(Text(f"reminder: {reminder}", "yellow"))
+    if status.lacks:
+        command = f"wdrip apply {status.name} --safe-defaults"
+        root.add(Text(f"lacks: {', '.join(status.lacks.values())}; to add that, run `{command}`", "yellow"))
+    for limit in status.limits:
+        root.add(f"note: {limit}")
     _add_masters(root, status, now, wide=wide)
     _add_pools(root, status, now)
     _add_backups(root, status, now)
@@ -115,7 +120,8 @@ def tree(status: ClusterStatus, output: str = "table") -> Tree:
     root.add(f"managed: {_describe_management(status)}")
     root.add(f"context: {status.context}, provider {status.provider}, region {status.region}")
     for note in status.notes if wide else ():
-        root.add(f"note: {note}")
+        if note not in status.limits:
+            root.add(f"note: {note}")
     return _escape_labels(root)
 
 

@@ -1,7 +1,8 @@
 """The optional settings of a machine: its disks, and its place in the company's account."""
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import Any, Self
 
 from wdrip import names
@@ -17,7 +18,8 @@ USE_PREFIX = "wdrip:"
 class MachineOptions:
     """What RunInstances gets beyond the required parameters. Unset fields add nothing to the request."""
 
-    system_disk: Disk
+    system_disk: Callable[[str], Disk]
+    """By zone, because not every zone can encrypt it."""
     tags: Mapping[str, str]
     resource_group_id: str | None
     key_pair_name: str | None = None
@@ -28,7 +30,7 @@ class MachineOptions:
     @classmethod
     def of_sandbox(cls, iaas: Iaas) -> Self:
         """Return a sandbox's options. To stay isolated, it gets no key pair or extra security groups."""
-        return cls(iaas.disk, iaas.tags, iaas.resource_group_id)
+        return cls(partial(iaas.system_disk, None), iaas.tags, iaas.resource_group_id)
 
     @classmethod
     def of_master(cls, iaas: Iaas) -> Self:
@@ -36,13 +38,14 @@ class MachineOptions:
             cls.of_sandbox(iaas),
             key_pair_name=iaas.key_pair_name,
             security_group_ids=tuple(iaas.security_group_ids),
-            data_disks={"etcd": iaas.etcd_disk} if iaas.etcd_disk else {},
+            data_disks={"etcd": iaas.data_disk(iaas.etcd_disk)} if iaas.etcd_disk else {},
         )
 
     @classmethod
     def of_worker(cls, iaas: Iaas, pool: PoolInfrastructure) -> Self:
-        data_disks = {disk.use: disk for disk in pool.data_disks}
-        return replace(cls.of_master(iaas), system_disk=pool.disk or iaas.disk, data_disks=data_disks)
+        data_disks = {disk.use: iaas.data_disk(disk) for disk in pool.data_disks}
+        system_disk = partial(iaas.system_disk, pool.disk)
+        return replace(cls.of_master(iaas), system_disk=system_disk, data_disks=data_disks)
 
     def add_to(self, request: Any, models: Any) -> None:
         """Add the settings to a RunInstancesRequest. The cluster's tags take precedence over a pool's."""
@@ -51,7 +54,7 @@ class MachineOptions:
             # ECS takes either one group or a list, so the request's own group moves into the list.
             groups = filter(None, (request.security_group_id, *self.security_group_ids))
             request.security_group_id, request.security_group_ids = None, list(dict.fromkeys(groups))
-        _set_level_and_encryption(request.system_disk, self.system_disk)
+        _set_level_and_encryption(request.system_disk, self.system_disk(request.zone_id))
         tags = {**{tag.key: tag.value for tag in request.tag}, **self.tags}
         if self.data_disks:
             tags[names.TAG_DATA_DISKS] = str(len(self.data_disks))

@@ -27,8 +27,8 @@ _AUDIT_LOG_LIMITS = {"audit-log-maxage": "30", "audit-log-maxbackup": "10", "aud
 def api_server_files(kubernetes: Kubernetes) -> dict[str, str]:
     """Return the contents of the files that the arguments refer to, by path relative to `/`."""
     files = {}
-    if kubernetes.audit_policy is not None:
-        files[AUDIT_POLICY_FILE] = kubernetes.audit_policy.as_json()
+    if policy := kubernetes.effective_audit_policy:
+        files[AUDIT_POLICY_FILE] = policy.as_json()
     if kubernetes.oidc is not None and kubernetes.oidc.ca:
         files[OIDC_CA_FILE] = wrap_certificates(kubernetes.oidc.ca)
     return files
@@ -44,7 +44,7 @@ def api_server_arguments(kubernetes: Kubernetes, transition: Transition | None =
     arguments: dict[str, str] = {}
     if kubernetes.oidc is not None:
         arguments |= _oidc_arguments(kubernetes.oidc)
-    if kubernetes.audit_policy is not None:
+    if kubernetes.effective_audit_policy:
         arguments |= {
             "audit-policy-file": f"/{AUDIT_POLICY_FILE}",
             "audit-log-path": AUDIT_LOG,
@@ -62,7 +62,7 @@ def api_server_arguments(kubernetes: Kubernetes, transition: Transition | None =
 
 def api_server_volumes(kubernetes: Kubernetes) -> list[dict[str, Any]]:
     """Return the extra volumes of the API server's pod, as kubeadm HostPathMounts."""
-    if kubernetes.audit_policy is None:
+    if kubernetes.effective_audit_policy is None:
         return []
     policy, log = f"/{AUDIT_POLICY_FILE}", AUDIT_LOG.rpartition("/")[0]
     return [

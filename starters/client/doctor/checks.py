@@ -198,11 +198,11 @@ def _check_reservation(config: ClusterConfig) -> Finding:
     own = " and ".join(sorted(list_own_reservations(config.kubernetes)))
     if own == "cpu and memory":
         return Finding.passed("`kubernetes.kubelet` reserves cpu and memory for the system")
-    if config.kubernetes.reserve_resources:
+    if config.kubernetes.reserve_resources is not False:
         exception = f", except {own}, which `kubernetes.kubelet` reserves" if own else ""
         return Finding.passed(f"resources are reserved for the system by each machine's size{exception}")
     unreserved = {"cpu": "memory", "memory": "CPU"}.get(own, "CPU and memory")
-    warning = "set `kubernetes.reserveResources: true`, which lowers what pods can request"
+    warning = "remove `kubernetes.reserveResources: false`, which lowers what pods can request"
     return Finding.passed(f"pods can take all the {unreserved} of a machine", [warning])
 
 

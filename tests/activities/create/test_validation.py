@@ -53,6 +53,13 @@ def test_example_configuration_is_accepted_with_the_actual_versions(cloud: Memor
     assert any("docker 19.03.5 was requested" in note for note in found.notes)
 
 
+def test_a_new_cluster_with_the_guides_version_gets_the_safe_defaults(cloud: MemoryCloud, run: Run) -> None:
+    config = run(Validation(cloud.clients()).validate_cluster, REQUEST).config
+    kubernetes = config.kubernetes
+    assert kubernetes.encrypt_secrets and kubernetes.audit_log and kubernetes.reserve_resources
+    assert config.iaas.encrypt_disks
+
+
 @pytest.mark.parametrize("written, stored", [(None, True), (True, True), (False, None)])
 def test_a_new_cluster_has_continuous_backup_unless_it_is_turned_off(cloud, run, written, stored):
     request = with_value(REQUEST, "config.backup.continuous", written)

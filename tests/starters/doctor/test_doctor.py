@@ -81,10 +81,10 @@ def test_the_open_port_and_metadata_without_tokens_are_warnings(account):
 @pytest.mark.parametrize(
     ("kubernetes", "status", "words"),
     [
-        ({}, "Warning", "set `kubernetes.reserveResources: true`"),
-        ({"reserveResources": True}, "Passed", "by each machine's size"),
-        ({"kubelet": {"kubeReserved": {"cpu": "1"}}}, "Warning", "all the memory"),
-        ({"kubelet": {"kubeReserved": {"cpu": "1"}}, "reserveResources": True}, "Passed", "except cpu"),
+        ({"reserveResources": False}, "Warning", "remove `kubernetes.reserveResources: false`"),
+        ({}, "Passed", "by each machine's size"),
+        ({"kubelet": {"kubeReserved": {"cpu": "1"}}, "reserveResources": False}, "Warning", "all the memory"),
+        ({"kubelet": {"kubeReserved": {"cpu": "1"}}}, "Passed", "except cpu"),
         ({"kubelet": {"systemReserved": {"cpu": "1", "memory": "1Gi"}}}, "Passed", "kubernetes.kubelet"),
     ],
 )

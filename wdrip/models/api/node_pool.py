@@ -354,6 +354,12 @@ class NodePoolSpec(Document):
         """Return the spec as JSON, without `desiredCapacity`. Every version of wdrip gives the same text."""
         exclude = find_defaults(self, _DIGESTED_IF_SET)
         exclude["infra"]["desired_capacity"] = True
+        # `encrypted: false` was the default in 0.6.0, which left it out.
+        if self.infra.disk and not self.infra.disk.encrypted:
+            exclude["infra"]["disk"]["encrypted"] = True
+        for index, disk in enumerate(self.infra.data_disks):
+            if not disk.encrypted:
+                exclude["infra"]["data_disks"][index]["encrypted"] = True
         return self.model_dump_json(exclude=exclude)
 
     @property

@@ -30,7 +30,7 @@ _UserConfig = Annotated[
 class ChangeRequest(ClusterRef):
     """Input of the updates `plan_change` and `apply`.
 
-    It has one of `config`, `kubernetes`, `back`, `finalize` and `rotate`.
+    It has one of `config`, `safe_defaults`, `kubernetes`, `back`, `finalize` and `rotate`.
     """
 
     model_config = ConfigDict(hide_input_in_errors=True)
@@ -39,6 +39,8 @@ class ChangeRequest(ClusterRef):
     """The whole desired configuration, without the kubeadm token."""
     setup_reference: str | None = None
     """Bucket key of the encrypted content of the new revisions in `nodeSetup`."""
+    safe_defaults: bool = False
+    """Turn on the protections that a new cluster has by default, and that this one lacks."""
     kubernetes: Annotated[str, Field(max_length=MAX_VERSION_LENGTH)] = ""
     """The desired version of Kubernetes. etcd and the container runtime follow its package."""
     back: bool = False

@@ -35,9 +35,8 @@ _MASTER_FIELDS = {
     "kubelet",
     "oidc",
     "audit_policy",
-    "encrypt_secrets",
 }
-"""The fields of `kubernetes` that a master gets when it joins."""
+"""The fields of `kubernetes` that a master gets when it joins, besides `encryptSecrets` and `auditLog`."""
 
 
 @dataclass(frozen=True)
@@ -89,6 +88,10 @@ def master_digest(record: ClusterRecord) -> str:
         ),
         **(record.transition or Transition()).model_dump(mode="json", exclude_defaults=True),
     }
+    if config.kubernetes.encrypt_secrets:
+        software["encryptSecrets"] = True
+    if config.kubernetes.audit_log and not config.kubernetes.audit_policy:
+        software["auditLog"] = True
     if setup := config.node_setup.all:
         software["nodeSetup"] = setup.revision
     package = _digest([versions.kubernetes, versions.etcd, versions.runtime])
@@ -185,13 +188,15 @@ def _join_parts(
     """Join the digests of the software, image, system disk and other machine settings with hyphens."""
     iaas = record.config.iaas
     optional = _list_set_fields(
-        etcdDisk=etcd_disk and _describe_disk(etcd_disk),
+        etcdDisk=etcd_disk and _describe_disk(iaas.data_disk(etcd_disk)),
+        # It also decides about the disks that a pool specifies itself.
+        encryptDisks=iaas.encrypt_disks,
         keyPairName=iaas.key_pair_name,
         securityGroupIds=sorted(set(iaas.security_group_ids)),
     )
     machine = [instance_type, iaas.metadata_tokens, *optional]
     mark = _RESERVES if record.config.kubernetes.reserve_resources else ""
-    return mark + "-".join(map(_digest, (software, iaas.image, _describe_disk(iaas.disk), machine)))
+    return mark + "-".join(map(_digest, (software, iaas.image, _describe_disk(iaas.system_disk()), machine)))
 
 
 def _describe_disk(disk: Disk) -> list[object]:

@@ -59,3 +59,30 @@ class AuditPolicy(StoredDocument):
     def as_json(self) -> str:
         """Return the policy as the API server reads it."""
         return self.model_dump_json(exclude_defaults=True, by_alias=True)
+
+
+METADATA_POLICY = AuditPolicy.model_validate(
+    {
+        "apiVersion": "audit.k8s.io/v1",
+        "kind": "Policy",
+        "omitStages": ["RequestReceived"],
+        "rules": [
+            # Probes and heartbeats would soon push everything else out of a log of limited size.
+            {"level": "None", "nonResourceURLs": ["/healthz*", "/livez*", "/readyz*"]},
+            {
+                "level": "None",
+                "users": ["system:apiserver", "system:kube-controller-manager", "system:kube-scheduler"],
+                "verbs": ["get", "update"],
+                "resources": [{"group": "coordination.k8s.io", "resources": ["leases"]}],
+            },
+            {
+                "level": "None",
+                "userGroups": ["system:nodes"],
+                "verbs": ["get", "update"],
+                "resources": [{"group": "coordination.k8s.io", "resources": ["leases"]}],
+            },
+            {"level": "Metadata"},
+        ],
+    }
+)
+"""The policy of `kubernetes.auditLog`. It records no request or response body, and therefore no secret."""

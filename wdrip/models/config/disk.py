@@ -26,6 +26,9 @@ DISK_TYPES = (
 PERFORMANCE_LEVELS = {"PL0": 1, "PL1": 20, "PL2": 461, "PL3": 1261}
 """The smallest ESSD of each performance level, in GiB."""
 
+ZONES_WITHOUT_ENCRYPTION = ("cn-hongkong-d", "ap-southeast-1a")
+"""Where a new system disk cannot be encrypted (ECS RunInstances, `SystemDisk.Encrypted`)."""
+
 _SIZE = r"[1-9]\d{0,8}(G|GB|GiB)?"
 
 _KmsKey = Annotated[
@@ -66,7 +69,9 @@ class Disk(StoredDocument):
         alias="performanceLevel",
         description="Performance level of a `cloud_essd` disk. ECS defaults to `PL1`.",
     )
-    encrypted: Annotated[bool, Strict()] = Field(default=False, description="Encrypt the disk.")
+    encrypted: Annotated[bool, Strict()] | None = Field(
+        default=None, description="Encrypt the disk. By default, the cluster's `iaas.encryptDisks` decides."
+    )
     kms_key_id: _KmsKey | None = Field(
         default=None,
         alias="kmsKeyId",

@@ -8,7 +8,7 @@ from pydantic import Field, Strict, StrictInt, model_validator
 from wdrip.models.base import cidrs, patterns
 from wdrip.models.base.parsing import OneOf, StoredDocument, field_error
 from wdrip.models.config import spellings
-from wdrip.models.config.disk import Disk
+from wdrip.models.config.disk import ZONES_WITHOUT_ENCRYPTION, Disk
 from wdrip.models.config.existing_vpc import ExistingVpc
 from wdrip.models.config.fields import must_match
 from wdrip.models.config.network import Cidr
@@ -70,6 +70,12 @@ class Iaas(StoredDocument):
         alias="etcdDisk",
         description="A separate disk for etcd on every master.",
     )
+    encrypt_disks: Annotated[bool, Strict()] | None = Field(
+        default=None,
+        alias="encryptDisks",
+        description="[Encrypt](docs/reference/machines/disks.md#encryption) each disk of the masters and the "
+        "pools that does not set `encrypted`, where ECS can. On for a new cluster.",
+    )
     region: _Region = Field(description="Region id, e.g. `cn-hangzhou`.")
     zoneid: _Zone = Field(description="Zone of the first master, e.g. `cn-hangzhou-k`.")
     zones: list[_Zone] = Field(
@@ -122,6 +128,23 @@ class Iaas(StoredDocument):
     def disks_by_field(self) -> dict[str, Disk]:
         """The disks of a master, by their path in the configuration file."""
         return {"iaas.disk": self.disk} | ({"iaas.etcdDisk": self.etcd_disk} if self.etcd_disk else {})
+
+    def system_disk(self, own: Disk | None = None, zone: str = "") -> Disk:
+        """Return the system disk to order in a zone, with `encrypted` decided. own: a pool's own disk."""
+        disk = own or self.disk
+        # Other categories are encrypted only if the image is.
+        return self._decide_encryption(
+            disk, disk.type == "cloud_essd" and zone not in ZONES_WITHOUT_ENCRYPTION
+        )
+
+    def data_disk(self, disk: Disk) -> Disk:
+        """Return a disk for etcd or for a pool's data, with `encrypted` decided."""
+        return self._decide_encryption(disk, can_encrypt=True)
+
+    def _decide_encryption(self, disk: Disk, can_encrypt: bool) -> Disk:
+        if disk.encrypted is not None:
+            return disk
+        return disk.model_copy(update={"encrypted": bool(self.encrypt_disks) and can_encrypt})
 
     @property
     def all_zones(self) -> tuple[str, ...]:

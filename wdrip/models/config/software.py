@@ -8,7 +8,7 @@ from pydantic import AfterValidator, Field, SecretStr, Strict, model_validator
 from wdrip.models.base import patterns
 from wdrip.models.base.files.shapes import Ascii, Verbatim
 from wdrip.models.base.parsing import OneOf, StoredDocument, field_error
-from wdrip.models.config.audit_policy import AuditPolicy
+from wdrip.models.config.audit_policy import METADATA_POLICY, AuditPolicy
 from wdrip.models.config.component_arguments import Component, Oidc
 from wdrip.models.config.fields import must_match
 from wdrip.models.config.registries import Registries
@@ -47,29 +47,34 @@ class Kubernetes(StoredDocument):
         description="Fields of KubeletConfiguration for every node, e.g. `containerLogMaxSize: 50Mi`. This "
         "version must have them; those that wdrip itself sets are rejected.",
     )
-    reserve_resources: Annotated[bool, Strict()] = Field(
-        default=False,
+    reserve_resources: Annotated[bool, Strict()] | None = Field(
+        default=None,
         alias="reserveResources",
         description="[Reserve CPU and memory](docs/reference/machines/reserved-resources.md) for the system "
-        "on every node, by the machine's size. Pods can request that much less.",
+        "on every node, by the machine's size. Pods can request that much less. On for a new cluster.",
     )
     oidc: Oidc | None = None
+    audit_log: Annotated[bool, Strict()] | None = Field(
+        default=None,
+        alias="auditLog",
+        description="Write an [audit log](docs/reference/clusters/components.md#audit-log) of who did what, "
+        "without the contents of objects. On for a new cluster.",
+    )
     audit_policy: AuditPolicy | None = Field(
         default=None,
         alias="auditPolicy",
-        description="What the API servers record in /var/log/kubernetes/audit/audit.log on each master: a "
-        "Policy of audit.k8s.io/v1.",
+        description="What the audit log records, in place of wdrip's policy: a Policy of audit.k8s.io/v1.",
     )
     audit_policy_file: Annotated[str | None, Verbatim()] = Field(
         default=None,
         alias="auditPolicyFile",
         description="File with that policy, relative to this one; the `wdrip` command reads it.",
     )
-    encrypt_secrets: Annotated[bool, Strict()] = Field(
-        default=False,
+    encrypt_secrets: Annotated[bool, Strict()] | None = Field(
+        default=None,
         alias="encryptSecrets",
         description="Encrypt Secrets in etcd (`secretbox`), with a key that is stored in the cluster's "
-        "encrypted secrets and in those of each backup.",
+        "encrypted secrets and in those of each backup. On for a new cluster.",
     )
 
     @property
@@ -78,8 +83,15 @@ class Kubernetes(StoredDocument):
             component.extra_args for component in (self.api_server, self.controller_manager, self.scheduler)
         )
 
+    @property
+    def effective_audit_policy(self) -> AuditPolicy | None:
+        """The policy that the API servers get; None if they write no audit log."""
+        return self.audit_policy or (METADATA_POLICY if self.audit_log else None)
+
     @model_validator(mode="after")
     def _validate_audit_policy(self) -> Self:
+        if self.audit_log is False and (self.audit_policy or self.audit_policy_file):
+            raise field_error("is false, but an audit policy is set", "leave one of them out", "auditLog")
         if self.audit_policy is not None and self.audit_policy_file is not None:
             raise field_error(
                 "cannot be combined with auditPolicy", "leave one of them out", "auditPolicyFile"

@@ -22,11 +22,6 @@ def _migrate_configs(part: Any) -> Any:
 
 
 def _migrate_config(config: dict[str, Any]) -> dict[str, Any]:
-    # These options were left out while they were off. They stay off whatever their default becomes.
-    off = {"encryptSecrets": False, "reserveResources": False}
-    config = _update(config, "kubernetes", lambda kubernetes: off | kubernetes)
-    for path in ("iaas.disk", "iaas.etcdDisk"):
-        config = _update(config, path, lambda disk: {"encrypted": False} | disk)
     # A tier that the user had not set was stored as 0, and gets today's default.
     unset = [("hourly", 0), ("daily", 0)]
     return _update(

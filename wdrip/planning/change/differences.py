@@ -14,8 +14,10 @@ from wdrip.models.change.plan import Difference, Effect
 from wdrip.models.cluster.settings import SETTING_FIELDS, Settings
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.usual_spellings import with_usual_spellings
+from wdrip.models.package import PackageEntry
 from wdrip.planning.change.migration import suggest_migration
 from wdrip.planning.create.network import MAX_ZONES
+from wdrip.planning.create.safe_defaults import SAFE_DEFAULTS, list_available
 
 NOT_SET = "not set"
 
@@ -45,10 +47,12 @@ EFFECTS: Mapping[str, Effect] = MappingProxyType(
         "kubernetes.controllerManager": Effect.MASTERS,
         "kubernetes.scheduler": Effect.MASTERS,
         "kubernetes.oidc": Effect.MASTERS,
+        "kubernetes.auditLog": Effect.MASTERS,
         "kubernetes.auditPolicy": Effect.MASTERS,
         "kubernetes.encryptSecrets": Effect.MASTERS,
         "iaas.image": Effect.MACHINES,
         "iaas.disk": Effect.MACHINES,
+        "iaas.encryptDisks": Effect.MACHINES,
         "iaas.keyPairName": Effect.MACHINES,
         "iaas.securityGroupIds": Effect.MACHINES,
         "iaas.metadataTokens": Effect.MACHINES,
@@ -103,8 +107,31 @@ def complete_config(present: ClusterConfig, written: ClusterConfig) -> ClusterCo
     present_values = {name: getattr(present, name) for name in omitted}
     desired = desired.model_copy(update=present_values)  # type: ignore[computed-keys]
     desired = with_value(desired, "backup", present.backup.updated_with(written.backup))
+    desired = keep_safe_defaults(present, desired)
     times = filter(None, (present.certificates_after, written.certificates_after))
     return with_value(desired, "certificatesAfter", max(times, default=None))
+
+
+def keep_safe_defaults(present: ClusterConfig, desired: ClusterConfig) -> ClusterConfig:
+    """Return `desired` with the cluster's value for each protection that it leaves unset."""
+    if desired.kubernetes.audit_policy and present.kubernetes.audit_log is False:
+        # A new policy turns the log on again.
+        desired = with_value(desired, "kubernetes.auditLog", value=True)
+    omitted = [default.key for default in SAFE_DEFAULTS if default.read(desired) is None]
+    disks = present.iaas.disks_by_field
+    for field, disk in desired.iaas.disks_by_field.items():
+        if disk.encrypted is None and field in disks:
+            omitted.append(f"{field}.encrypted")
+    return with_fields(desired, present, *omitted)
+
+
+def with_safe_defaults(
+    config: ClusterConfig, package: PackageEntry | None, *, is_new: bool = False
+) -> ClusterConfig:
+    """Return the configuration with the protections that it lacks and can have."""
+    for default in list_available(config, package, is_new=is_new):
+        config = with_value(config, default.key, value=True)
+    return config
 
 
 def list_preserved_fields(written: ClusterConfig, desired: ClusterConfig) -> list[str]:
@@ -132,17 +159,35 @@ def list_differences(present: ClusterConfig, desired: ClusterConfig) -> list[Dif
         if (path := _find_path(field)) is None:
             problem = "is set in the cluster, and this version of wdrip does not know it"
             raise InvalidInput(field, problem, "use the version of wdrip that set it")
-        differences.append(Difference(field=field, present=before, desired=after, effect=EFFECTS[path]))
+        effect = Effect.NOTHING if _only_confirms(present, field, new.get(field)) else EFFECTS[path]
+        differences.append(Difference(field=field, present=before, desired=after, effect=effect))
     _require_same_network(present, desired)
     return differences
+
+
+def _only_confirms(present: ClusterConfig, field: str, value: object) -> bool:
+    """True if the value only writes down what the cluster has without it. It is stored all the same."""
+    iaas = present.iaas
+    unset = {default.key: False for default in SAFE_DEFAULTS if default.read(present) is None}
+    if present.kubernetes.audit_policy and present.kubernetes.audit_log is None:
+        unset["kubernetes.auditLog"] = True
+    if iaas.disk.encrypted is None:
+        unset["iaas.disk.encrypted"] = bool(iaas.system_disk().encrypted)
+    if iaas.etcd_disk and iaas.etcd_disk.encrypted is None:
+        unset["iaas.etcdDisk.encrypted"] = bool(iaas.data_disk(iaas.etcd_disk).encrypted)
+    return field in unset and unset[field] is value
 
 
 def with_differences(
     config: ClusterConfig, desired: ClusterConfig, differences: Collection[Difference], *effects: Effect
 ) -> ClusterConfig:
     """Return `config` with the desired values of the differences that have one of these effects."""
-    paths = {_find_path(difference.field) for difference in differences if difference.effect in effects}
-    return with_fields(config, desired, *filter(None, paths))
+    paths = set()
+    for difference in differences:
+        if difference.effect in effects and (path := _find_path(difference.field)):
+            # A field whose effect is not that of its section must not bring the section's other changes.
+            paths.add(path if EFFECTS[path] is difference.effect else difference.field)
+    return with_fields(config, desired, *paths)
 
 
 def with_fields(config: ClusterConfig, source: ClusterConfig, *paths: str) -> ClusterConfig:
@@ -189,8 +234,6 @@ def _list_values(config: ClusterConfig) -> dict[str, object]:
     document.setdefault("nodeSetup", config.node_setup.model_dump())
     document["apiEndpoint"] = config.api_endpoint.model_dump()
     document["kubernetes"] |= {
-        "encryptSecrets": kubernetes.encrypt_secrets,
-        "reserveResources": kubernetes.reserve_resources,
         "auditPolicy": kubernetes.audit_policy and kubernetes.audit_policy.as_json(),
         "oidc": kubernetes.oidc and kubernetes.oidc.model_dump(by_alias=True, exclude_defaults=True),
     }

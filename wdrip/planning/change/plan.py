@@ -22,18 +22,17 @@ from wdrip.planning.change.differences import (
 from wdrip.planning.change.proxy_mode import list_proxy_notes
 from wdrip.planning.change.stages import has_pending_worker_upgrade, list_stages
 from wdrip.planning.change.upgrade_versions import list_version_differences, plan_chain, resolve_version
+from wdrip.planning.create.safe_defaults import describe_plain_disks
 from wdrip.planning.create.versions import Policy
 
 
 def require_well_formed(request: ChangeRequest) -> None:
     """Raise InvalidInput unless the request has exactly one operation, and ignores only known checks."""
-    if (
-        sum(map(bool, (request.config, request.kubernetes, request.back, request.finalize, request.rotate)))
-        != 1
-    ):
+    changes = (request.config, request.safe_defaults, request.kubernetes)
+    if sum(map(bool, (*changes, request.back, request.finalize, request.rotate))) != 1:
         raise InvalidInput(
             "request",
-            "needs exactly one of config, kubernetes, back, finalize and rotate",
+            "needs exactly one of config, safe_defaults, kubernetes, back, finalize and rotate",
             "set only one of these fields",
         )
     if unknown := [name for name in request.ignored_checks if name not in list(PreflightCheck)]:
@@ -198,6 +197,8 @@ def _warn_of_open_api(present: ClusterConfig, desired: ClusterConfig) -> Iterato
 def _list_notes(desired: ClusterConfig, differences: Sequence[Difference]) -> list[str]:
     fields = [difference.field for difference in differences]
     notes = list(list_proxy_notes(differences))
+    if {"iaas.encryptDisks", "iaas.disk.type", "iaas.zones"} & set(fields):
+        notes += describe_plain_disks(desired)
     if "addons.manifests" in fields:
         notes.append(
             "addons.manifests is applied only when the cluster is created; apply those files with kubectl"
@@ -211,7 +212,7 @@ def _list_notes(desired: ClusterConfig, differences: Sequence[Difference]) -> li
             "until all masters are replaced, "
             "old masters use the old OIDC settings and new masters use the new ones"
         )
-    if "kubernetes.encryptSecrets" in fields:
+    if "kubernetes.encryptSecrets" in fields and desired.kubernetes.encrypt_secrets:
         notes.append("the Secrets in earlier backups are not re-encrypted")
     if "kubernetes.reserveResources" in fields and desired.kubernetes.reserve_resources:
         notes.append("new Nodes have less allocatable CPU and memory, so a full pool needs more machines")

@@ -83,6 +83,8 @@ def merge_settings(
             **components,
             "oidc": backup.oidc if has_oidc else current.oidc,
             "audit_policy": backup.audit_policy if has_audit else current.audit_policy,
+            # A policy turns the log on, and cannot be stored with `auditLog: false`.
+            "audit_log": (current.audit_log or None) if has_audit else current.audit_log,
             # Every node that joins reads the restored ConfigMap kubelet-config.
             "kubelet": backup.kubelet,
             "encrypt_secrets": encrypted or current.encrypt_secrets,
@@ -166,8 +168,9 @@ def _list_settings(record: ClusterRecord) -> Iterator[tuple[str, str]]:
         "addons": config.addons.model_dump(mode="json", exclude={"manifests"}),
         "kubernetes.kubelet": kubernetes.kubelet,
         "kubernetes": {
-            "encryptSecrets": kubernetes.encrypt_secrets,
-            "reserveResources": kubernetes.reserve_resources,
+            "encryptSecrets": bool(kubernetes.encrypt_secrets),
+            "reserveResources": bool(kubernetes.reserve_resources),
+            "auditLog": kubernetes.effective_audit_policy is not None,
         },
     }
     for field in _FROM_BACKUP:

@@ -113,7 +113,7 @@ def plan_settings(
     settings = merge_settings(
         chosen, source, encrypted=was_encrypting(at_backup, has_key=has_key), packages=packages
     )
-    encrypts = settings.kubernetes.encrypt_secrets
+    encrypts = bool(settings.kubernetes.encrypt_secrets)
     # An unfinished change may have encrypted some Secrets, so the API server must be able to read them.
     template = _plan_template(record, chosen, source, reads_encrypted=has_key and not encrypts)
     settings = settings.model_copy(update={"template": template})
@@ -139,7 +139,7 @@ def was_encrypting(at_backup: ClusterRecord, *, has_key: bool) -> bool:
         return True
     # Turning encryption on later stores the key first, and may stop before any API server encrypts with it.
     # So the key proves nothing here, and the configuration decides.
-    return at_backup.config.kubernetes.encrypt_secrets
+    return bool(at_backup.config.kubernetes.encrypt_secrets)
 
 
 def list_version_differences(

@@ -97,7 +97,7 @@ class Reservation:
     def of(cls, kubernetes: Kubernetes, pool: NodePoolSpec | None) -> Self:
         """Return the reservation of the pool's new machines, or of new masters if `pool` is None."""
         resources = frozenset(TIERS.keys() - list_own_reservations(kubernetes, pool).keys())
-        return cls(kubernetes.reserve_resources, resources, master=pool is None)
+        return cls(bool(kubernetes.reserve_resources), resources, master=pool is None)
 
     def predict(self, allocatable: Amounts, *, is_reserved: bool = False) -> dict[str, int]:
         """Return the allocatable resources of a new Node, given those of another Node of the same size.

@@ -85,20 +85,21 @@ class CreateOperation(LongOperation[CreateRequest, Accepted]):
             # Also for a rejected request, whose temporary objects must be deleted.
             self.state.create = request
         notes = [*result.notes, *describe_ignored(request)]
-        iaas = request.config.iaas.model_copy(update={"image": result.image or request.config.iaas.image})
-        backup = request.config.backup.model_copy(update={"continuous": result.continuous_backup})
+        config = result.config or request.config
+        iaas = config.iaas.model_copy(update={"image": result.image or config.iaas.image})
+        backup = config.backup.model_copy(update={"continuous": result.continuous_backup})
         self.state.record = ClusterRecord(
             name=self.cluster.name,
             uid=workflow.uuid4().hex,
             provider=request.provider,
             region=request.config.iaas.region,
             phase=Phase.CREATING,
-            config=request.config.model_copy(update={"iaas": iaas, "backup": backup}),
+            config=config.model_copy(update={"iaas": iaas, "backup": backup}),
             asked=result.asked,
             actual=result.actual,
             package=result.package,
             software=result.software,
-            addon_packages=[addon.package for addon in enabled_addons(request.config.addons)],
+            addon_packages=[addon.package for addon in enabled_addons(config.addons)],
             created=workflow.now(),
             updated=workflow.now(),
             notes=notes,

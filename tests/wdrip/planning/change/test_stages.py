@@ -26,7 +26,7 @@ def test_all_masters_read_encrypted_secrets_before_any_writes_one() -> None:
     plan = apply(cluster(), ENCRYPT)
     assert kinds(plan) == "BackUp WriteConfig RollMasters WriteConfig RollMasters RewriteSecrets"
     states = [(one.transition.reads_encrypted, one.config.kubernetes.encrypt_secrets) for one in phases(plan)]
-    assert states == [(True, False), (False, True)]
+    assert states == [(True, None), (False, True)]
 
 
 def test_all_masters_accept_an_issuer_before_any_signs_as_it_and_the_old_one_stays_valid() -> None:
@@ -54,7 +54,7 @@ def test_encrypting_leaves_former_issuers_accepted() -> None:
 @pytest.mark.parametrize(
     ("stored", "edits", "named"),
     [
-        (ENCRYPT, {}, "cannot be turned off"),
+        (ENCRYPT, {"kubernetes.encryptSecrets": False}, "cannot be turned off"),
         ({}, {**ENCRYPT, "kubernetes.version": "1.37.3"}, "encryptSecrets: cannot change together"),
         ({}, {**ISSUER, "kubernetes.version": "1.37.3"}, "issuer: cannot change together"),
         ({}, {ARGUMENTS: {"api-audiences": "vault"}}, f"leave {DEFAULT} in the list"),

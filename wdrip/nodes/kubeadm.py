@@ -21,6 +21,7 @@ from wdrip.models.change_state.template import Transition
 from wdrip.models.config.kubelet_arguments import find_disallowed_flags
 from wdrip.models.config.software import Kubernetes
 from wdrip.nodes.api_server import ISSUER, api_server_arguments, api_server_volumes, default_issuer
+from wdrip.nodes.eviction import complete_kubelet_fields
 from wdrip.nodes.secret_files import (
     DISCOVERY_FILE,
     ETCD_CA_FILE,
@@ -253,7 +254,7 @@ def _kubelet_configuration(settings: KubeadmInput) -> _Document:
         # sent at the report frequency, which would default to these 3 s too if it were not set.
         "nodeStatusUpdateFrequency": "3s",
         "nodeStatusReportFrequency": "5m",
-        **settings.kubernetes.kubelet,
+        **complete_kubelet_fields(settings.kubernetes.kubelet, settings.kubernetes_version),
     }
 
 

@@ -19,6 +19,7 @@ from wdrip.clients.kubernetes.own_objects import OwnObjectsApi
 from wdrip.errors import PermanentError, WdripError
 from wdrip.models.change.transitions import list_former_records
 from wdrip.models.cluster.record import ClusterRecord, MachineRecord
+from wdrip.nodes.eviction import complete_kubelet_fields
 from wdrip.nodes.kubeadm import dump_yaml, shared_configurations
 from wdrip.nodes.repair_operations import KUBEADM_CONFIG, kubelet_config_map_name
 from wdrip.planning.change.addons import addon_tags, list_known_packages
@@ -124,7 +125,11 @@ def desired_kubelet_configuration(record: ClusterRecord, live: Document) -> Docu
     """Return the live KubeletConfiguration, updated for the record's machines."""
     _, desired = render_shared(record)
     former = [render_shared(state)[1] for state in list_former_records(record)]
-    return merge_fields(live, desired, former)
+    merged = merge_fields(live, desired, former)
+    if record.config.kubernetes.kubelet.get("evictionHard"):
+        # wdrip 0.6.0 wrote only the user's thresholds, and the merge adds nothing that a change leaves alone.
+        return complete_kubelet_fields(merged, record.kubernetes_version)
+    return merged
 
 
 def render_shared(record: ClusterRecord) -> tuple[Document, Document]:

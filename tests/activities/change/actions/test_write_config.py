@@ -128,6 +128,13 @@ def test_kubelet_fields_change_at_any_depth_beside_a_users(record):
     assert changed == live | {"maxPods": 110, "logging": {"format": "json", "verbosity": 0}}
 
 
+def test_the_next_change_completes_the_eviction_thresholds_that_an_earlier_release_wrote(record):
+    own = {"evictionHard": {"memory.available": "500Mi"}}
+    before = running(record, kubernetes={"kubelet": own})
+    written = desired_kubelet_configuration(before, render_shared(before)[1] | own)["evictionHard"]
+    assert (written["memory.available"], written["nodefs.available"]) == ("500Mi", "10%")
+
+
 def test_new_token_issuer_is_accepted_before_it_signs_and_the_old_one_afterwards(record):
     before, old, new = running(record), "https://kubernetes.default.svc.cluster.domain", "https://id.test"
     accepting = writing(before, Template(transition=Transition(accepted_issuers=[new])))

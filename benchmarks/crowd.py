@@ -119,6 +119,7 @@ class _Activities:
 
     def __init__(self, cloud: _Cloud, api: ClusterApi, workers: int) -> None:
         self._cloud, self._api, self._workers = cloud, api, workers
+        self._reconcile = Reconcile(cloud)
         self.passes = list[tuple[Pass, float]]()
         """Each with its processor seconds."""
         self._steps = list[float]()
@@ -134,7 +135,7 @@ class _Activities:
     @activity.defn
     def reconcile_pass(self, task: PassTask) -> Pass:
         before = time.process_time()
-        found = Reconcile(self._cloud).reconcile_pass(task)
+        found = self._reconcile.reconcile_pass(task)
         self.passes.append((found, time.process_time() - before))
         return found
 

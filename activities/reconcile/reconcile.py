@@ -13,6 +13,7 @@ from logging import getLogger
 
 from temporalio import activity
 
+from activities.reconcile.bootstrap_token import TokenRevocation
 from activities.reconcile.context import Access, CloudAccess, PassContext, begin_pass
 from activities.reconcile.metrics import record_etcd_metrics, record_observation, record_pass_delay
 from activities.reconcile.status import IncompleteStatusError, StatusTask, digest
@@ -56,6 +57,7 @@ class Reconcile:
 
     def __init__(self, clients: Clients) -> None:
         self._access = CloudAccess(clients)
+        self._tokens = TokenRevocation(clients)
 
     @activity.defn(no_thread_cancel_exception=True)
     def reconcile_pass(self, task: PassTask) -> Pass:
@@ -65,7 +67,11 @@ class Reconcile:
         without them, and RecordGoneError if the index has no record.
         """
         record_pass_delay(task.due)
-        return reconcile(self._access, task)
+        result = reconcile(self._access, task)
+        # A step must not wait for this.
+        if result.looked.api is Health.HEALTHY and not isinstance(result.decision, Act) and not task.pause:
+            self._tokens.revoke_once(task.cluster)
+        return result
 
     @activity.defn(no_thread_cancel_exception=True)
     def watch_step(self, task: StepWatchTask) -> StepPreemption:

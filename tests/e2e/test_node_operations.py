@@ -102,9 +102,10 @@ def test_a_machine_becomes_a_ready_control_plane(
     await_that(lambda: machine.run("curl", "-s", "http://127.0.0.1:10249/proxyMode").stdout == "iptables")
 
 
-def test_the_token_is_on_the_machine_and_in_no_log(machine: BareMachine) -> None:
+def test_the_token_has_expired_and_is_in_no_log(machine: BareMachine) -> None:
     public, private = TOKEN.split(".")
-    assert machine.kubectl("-n", "kube-system", "get", "secret", f"bootstrap-token-{public}", "-o", "name")
+    secret = ("-n", "kube-system", "get", "secret", f"bootstrap-token-{public}", "--ignore-not-found")
+    await_that(lambda: not machine.kubectl(*secret, "-o", "name"))
     found = machine.run("grep", "-rl", private, "/var/lib/wdrip", "/run/wdrip", "/var/log")
     assert found.stdout == ""
 

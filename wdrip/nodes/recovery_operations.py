@@ -38,8 +38,8 @@ def clean_after_restore(
 ) -> NodeOperation:
     """Delete the restored Nodes whose machines are gone, and assign this Node a pod range.
 
-    The Nodes' pods, leases and volume attachments are deleted too. So is every bootstrap token but this
-    machine's: a token revoked after the backup would be valid again. If the cluster was ever rotated, the
+    The Nodes' pods, leases and volume attachments are deleted too. So is every bootstrap token: one
+    that was revoked after the backup would be valid again. If the cluster was ever rotated, the
     restored ConfigMaps get this machine's CAs, and the requests that its CA would sign are deleted.
 
     gone: the names of the Nodes to delete.

@@ -44,7 +44,7 @@ class SecretsBundle:
     service_account_key: str
     """PEM private key that signs service account tokens."""
     kubeadm_token: str
-    """Bootstrap token with which machines join."""
+    """The bootstrap token that `kubeadm init` requires. It expires at once, and no machine joins with it."""
     stored: Mapping[str, Any] = field(default_factory=dict, compare=False)
     """The document that it was read from. Fields that a newer version added are written back."""
     secretbox_key: str = ""

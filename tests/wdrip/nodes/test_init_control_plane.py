@@ -3,6 +3,7 @@
 from pathlib import Path
 
 import pytest
+import yaml
 
 from tests.wdrip.nodes.sandbox import Sandbox
 from wdrip.nodes import operations
@@ -36,6 +37,12 @@ def machine(sandbox: Sandbox) -> Sandbox:
 def skipped(machine: Sandbox) -> str:
     """What kubeadm leaves out."""
     return machine.path("/run/kubeadm").read_text(encoding="utf-8").split("--skip-phases")[1].strip()
+
+
+def test_the_token_that_kubeadm_creates_expires_at_once(machine: Sandbox) -> None:
+    assert machine.launch(operations.init_control_plane(_CONFIG, "n1")).code == 0
+    init, _proxy = yaml.safe_load_all(machine.path("/run/kubeadm.yaml").read_text(encoding="utf-8"))
+    assert init["bootstrapTokens"] == [{"token": "abcdef.0123456789abcdef", "ttl": "1s"}]
 
 
 def test_a_new_cluster_gets_the_add_ons_that_the_package_holds(machine: Sandbox) -> None:

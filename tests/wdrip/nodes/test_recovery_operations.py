@@ -86,7 +86,7 @@ def deleted(machine: Sandbox, operation: NodeOperation) -> set[str]:
     return found
 
 
-ALWAYS = {"secret bootstrap-token-revoked"}
+ALWAYS = {"secret bootstrap-token-abcdef", "secret bootstrap-token-revoked"}
 
 
 def test_named_nodes_are_deleted_with_their_dependents(machine):

@@ -26,7 +26,8 @@ with_dns() {
     fi
 }
 
-# write_init_config: from standard input.
+# write_init_config: from standard input. kubeadm always creates a token. No machine joins with it, so it expires at
+# once, and the controller manager then deletes it.
 write_init_config() {
-    (umask 077 && with_token 'kind: InitConfiguration' $'bootstrapTokens:\n- token: %' | with_dns >"$KUBEADM_CONFIG")
+    (umask 077 && with_token 'kind: InitConfiguration' $'bootstrapTokens:\n- token: %\n  ttl: 1s' | with_dns >"$KUBEADM_CONFIG")
 }

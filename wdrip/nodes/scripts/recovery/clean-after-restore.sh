@@ -164,9 +164,8 @@ fi
 delete volumeattachment "" $attachments
 
 # A token that was revoked after the backup would be valid again.
-own=$(cut -d. -f1 /etc/wdrip/bootstrap-token)
 kubectl get secrets --namespace kube-system --field-selector type=bootstrap.kubernetes.io/token \
     --output=jsonpath='{range .items[*]}{.metadata.name}{"\n"}{end}' | while IFS= read -r secret; do
-    [[ -z $secret || $secret == "bootstrap-token-$own" ]] || delete secret kube-system "$secret"
+    [[ -z $secret ]] || delete secret kube-system "$secret"
 done
 say "clean"

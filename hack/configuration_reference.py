@@ -32,7 +32,7 @@ e.g. `0.6.0-1f2e3d4c`; workers of one version must run the same code |
 """
 _CONFIG = """
 ## `~/.wdrip/config`: access to the clouds
-Make it private (`chmod 600`); wdrip warns when others can read it.
+wdrip [makes it private](files.md#permissions) if others can read it.
 """
 _CLUSTER = """
 ## `config.yaml`: a cluster

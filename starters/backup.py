@@ -86,7 +86,7 @@ def command(context: click.Context, name: str | None, wait: bool, output: str) -
         if name := context.meta.get(_NAME_ARGUMENT) or name:
             raise click.UsageError(f"write `-n {name}` after `{context.invoked_subcommand}`")
         if output != "table":
-            log(f"warning: -o is ignored here; write it after `{context.invoked_subcommand}`")
+            raise click.UsageError(f"write `-o {output}` after `{context.invoked_subcommand}`")
         return DONE
     chosen = resolve_name(context.meta.get(_NAME_ARGUMENT), name)
     return asyncio.run(_back_up(chosen, wait, output))
@@ -253,7 +253,7 @@ def diff(name: str, date: str, at: datetime | None, namespace: str | None, outpu
     metavar="TIME",
     default="1h",
     show_default=True,
-    help="List the changes since TIME: 8h or 2026-01-31T14:00+08:00. A time without a zone is in UTC.",
+    help="List the changes since TIME: 8h or 2026-01-31T14:00+08:00. Add the zone, except on a UTC host.",
 )
 @output_option()
 @context_option

@@ -29,8 +29,7 @@ def get_contexts(output: str) -> None:
         current = config.current_context
     except InvalidInput:
         current = ""
-    # Of several entries with one name, the first is used.
-    providers = {entry.name: entry.provider.value for entry in reversed(config.file.providers)}
+    providers = {entry.name: entry.provider.value for entry in config.file.providers}
     items: list[dict[str, str | bool]] = []
     for entry in config.file.contexts:
         value = providers.get(entry.context.provider_key)

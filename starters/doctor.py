@@ -40,18 +40,17 @@ def command(config_file: Path | None, policy: bool, output: str) -> int:
 
     if policy and output == "yaml":
         raise InvalidInput("--output", "RAM accepts a policy only as JSON", "leave it out")
-    file = read_cluster_file(config_file) if config_file else None
-    cluster, warnings = (file.config, file.warnings) if file else (None, ())
-    return _print_policy(cluster) if policy else _check(cluster, warnings, output)
+    cluster = read_cluster_file(config_file).config if config_file else None
+    return _print_policy(cluster) if policy else _check(cluster, output)
 
 
-def _check(cluster: "ClusterConfig | None", warnings: tuple[str, ...], output: str) -> int:
+def _check(cluster: "ClusterConfig | None", output: str) -> int:
     from starters.client.doctor.checks import Report, describe_error, run_checks
+    from starters.client.session import load_config
     from starters.view.doctor import format_report
-    from wdrip.models.config.provider import WdripConfig
 
     try:
-        report = run_checks(WdripConfig.load(os.environ, chosen_context()), cluster, file_warnings=warnings)
+        report = run_checks(load_config(), cluster)
     except InvalidInput as error:
         if error.field == "--context":
             raise

@@ -80,7 +80,7 @@ class _GetCommand(click.Command):
     "--since",
     default="",
     metavar="TIME",
-    help="Show operations since TIME: 8h, 7d or 2026-01-31+08:00. A time without a zone is in UTC.",
+    help="Show operations since TIME: 8h, 7d or 2026-01-31+08:00. Add the zone, except on a UTC host.",
 )
 @output_option(*TABLES, "yaml", "json", "config")
 @click.option(

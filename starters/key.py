@@ -309,7 +309,7 @@ def _open_bucket() -> tuple["WdripConfig", "Provider", "Bucket"]:
 
 def _read_saved_copy(file: str, provider: "Provider") -> tuple["MasterKey", str, bool]:
     """Return the file's keys, its name for messages, and whether it is the configured key file itself."""
-    from wdrip.models.config.provider import permission_warnings
+    from wdrip.models.base.files.permissions import make_private
     from wdrip.security.key_file import MAX_FILE_BYTES, parse_keys, read_keys
 
     # The comparisons below raise OSError on a machine without the configured key file.
@@ -323,9 +323,8 @@ def _read_saved_copy(file: str, provider: "Provider") -> tuple["MasterKey", str,
         source, keys = str(path), read_keys(path, "FILE")
         with suppress(OSError):
             is_original = path.samefile(provider.encryption_key_file)
-        if path.is_file() and not is_original:
-            for warning in permission_warnings(path, path.stat().st_mode):
-                log(f"warning: {warning}")
+        if not is_original and (line := make_private(path)):
+            log(line)
     return keys, source, is_original
 
 

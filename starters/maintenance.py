@@ -70,7 +70,7 @@ def _parse_windows(schedules: tuple[str, ...], shared: dict[str, str | None]) ->
         )
     given = {key: value for key, value in shared.items() if value is not None}
     if problem_and_remedy := find_reversed_offset(given.get("timeZone", "")):
-        log(f"warning: --time-zone: {'; '.join(problem_and_remedy)}")
+        raise InvalidInput("--time-zone", *problem_and_remedy)
     try:
         return [read_document(MaintenanceWindow, {"schedule": schedule, **given}) for schedule in schedules]
     except InvalidInput as error:

@@ -9,15 +9,15 @@ from dataclasses import dataclass
 from itertools import chain
 from pathlib import Path
 
-from starters.runtime.logging import log
 from wdrip.errors import InvalidInput
 from wdrip.models.base.files.characters import find_lookalike
 from wdrip.models.base.files.paths import exists, expand_path, find_path_mistake
 from wdrip.models.base.files.source import MANIFESTS, SETTINGS, Limits, Source
-from wdrip.models.base.parsing import format_warnings, read_with_warnings
+from wdrip.models.base.parsing import Mistake, read_with_mistakes, reject_mistakes
 from wdrip.models.config.audit_policy import AuditPolicy
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.manifests import pack_manifests, parse_manifests
+from wdrip.planning.create.worker_count import require_no_workers
 
 
 @dataclass(frozen=True)
@@ -28,35 +28,41 @@ class ClusterFile:
     """The content of `auditPolicyFile` is inlined as `auditPolicy`."""
     manifests: bytes | None
     """The packed add-on manifests; None if the configuration names none."""
-    warnings: tuple[str, ...] = ()
 
 
 def read_cluster_file(path: Path) -> ClusterFile:
-    """Read the file, or standard input for `-`, and log its warnings. Raises InvalidInput."""
-    config, warnings = _read_config(path)
+    """Read the file, or standard input for `-`, for a new cluster. Raises InvalidInput."""
+    config, mistakes, policy_mistakes = _read_config(path)
+    reject_mistakes((*mistakes, *policy_mistakes))
+    require_no_workers(config)
     files = {f"addons.manifests[{number}]": name for number, name in enumerate(config.addons.manifests)}
-    return ClusterFile(config, _pack(files, path.parent) if files else None, warnings)
+    return ClusterFile(config, _pack(files, path.parent) if files else None)
 
 
 def read_cluster_config(path: Path) -> ClusterConfig:
-    """Like `read_cluster_file`, but the manifests need not exist."""
-    return _read_config(path)[0]
+    """Like `read_cluster_file`, but for an existing cluster, and the manifests need not exist.
+
+    A mistake is accepted in a value that the cluster already has, so that its other fields can be changed.
+    Only a file with a mistake makes this function read the bucket.
+    """
+    config, mistakes, policy_mistakes = _read_config(path)
+    if mistakes or policy_mistakes or config.iaas.worker_count > 1:
+        from starters.client.stored_mistakes import reject_new_mistakes
+
+        reject_new_mistakes(config, mistakes, policy_mistakes)
+    return config
 
 
-def _read_config(path: Path) -> tuple[ClusterConfig, tuple[str, ...]]:
-    """Return the cluster's configuration, including its audit policy, and the warnings that were logged."""
+def _read_config(path: Path) -> tuple[ClusterConfig, tuple[Mistake, ...], tuple[Mistake, ...]]:
+    """Return the configuration with its audit policy, and the mistakes in each. Raises InvalidInput."""
     source = _read_standard_input() if str(path) == "-" else _read(path, "--config", SETTINGS)
-    cluster, warnings = read_with_warnings(ClusterConfig, source)
+    cluster, mistakes = read_with_mistakes(ClusterConfig, source)
     cluster.node_setup.require_not_empty()
-    lines = format_warnings(warnings)
-    if (name := cluster.kubernetes.audit_policy_file) is not None:
-        source = _read_referenced_file("kubernetes.auditPolicyFile", name, path.parent, SETTINGS)
-        policy, warnings = read_with_warnings(AuditPolicy, source)
-        cluster = _with_audit_policy(cluster, policy)
-        lines = lines + format_warnings(warnings)
-    for line in lines:
-        log(f"warning: {line}")
-    return cluster, tuple(lines)
+    if (name := cluster.kubernetes.audit_policy_file) is None:
+        return cluster, mistakes, ()
+    source = _read_referenced_file("kubernetes.auditPolicyFile", name, path.parent, SETTINGS)
+    policy, policy_mistakes = read_with_mistakes(AuditPolicy, source)
+    return _with_audit_policy(cluster, policy), mistakes, policy_mistakes
 
 
 @contextmanager

@@ -67,11 +67,11 @@ def cluster_ref(provider: Provider, record: ClusterRecord) -> ClusterRef:
 
 
 def load_config() -> WdripConfig:
-    """Load the configuration file, and warn if other users can read it."""
+    """Load the configuration file, and keep other users out of it and of the key files."""
     config = WdripConfig.load(os.environ, chosen_context())
     log_verbose(f"trying to load context config from: {config.path}")
-    for warning in config.warnings():
-        log(f"warning: {warning}")
+    for line in config.make_private():
+        log(line)
     return config
 
 

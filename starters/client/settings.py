@@ -45,8 +45,7 @@ def apply_policy_changes(policy: BackupPolicy, changes: Iterable[str]) -> Backup
     """
     document = policy.model_dump(mode="json", by_alias=True, exclude_none=True)
     for change in changes:
-        for warning in apply_assignment(BackupPolicy, document, change):
-            log(f"warning: {warning}")
+        apply_assignment(BackupPolicy, document, change)
     changed = read_document(BackupPolicy, document)
     # As in a file, no value leaves `continuous` unchanged.
     continuous = policy.continuous if changed.continuous is None else changed.continuous

@@ -53,8 +53,8 @@ def run(command: click.Command, argv: Sequence[str] | None, name: str) -> int:
     `name` appears in usage lines. Nothing is raised, unless WDRIP_DEBUG is set.
     """
     arguments = None if argv is None else list(argv)
-    _warn_of_carriage_return(sys.argv[1:] if arguments is None else arguments)
     try:
+        _reject_carriage_return(sys.argv[1:] if arguments is None else arguments)
         answer = _invoke(command, arguments, name)
     except click.ClickException as error:
         _print_usage_error(error, name)
@@ -75,19 +75,16 @@ def run(command: click.Command, argv: Sequence[str] | None, name: str) -> int:
     return answer if isinstance(answer, int) else DONE
 
 
-def _warn_of_carriage_return(arguments: Sequence[str]) -> None:
-    """Warn about the first argument that ends in a carriage return, which is invisible in messages.
+def _reject_carriage_return(arguments: Sequence[str]) -> None:
+    """Raise InvalidInput for an argument that ends in a carriage return, which is invisible in messages.
 
     The CR is not stripped: after a backslash it makes the shell cut the command short, and the missing
     lines may hold a flag such as --dry-run.
     """
     for position, argument in enumerate(map(str, arguments), 1):
         if argument.endswith("\r"):
-            print_error(
-                f"warning: argument {position} ends in a carriage return (CR); "
-                "save the script, or the file that the value comes from, with LF line endings"
-            )
-            return
+            remedy = "save the script, or the file that the value comes from, with LF line endings"
+            raise InvalidInput(f"argument {position}", "ends in a carriage return (CR)", remedy)
 
 
 def _invoke(command: click.Command, arguments: list[str] | None, name: str) -> object:

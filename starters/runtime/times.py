@@ -1,9 +1,8 @@
 """Parses the options that name a time in the past: --at and --since."""
 
 import re
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 
-from starters.runtime.logging import log
 from wdrip import names
 from wdrip.errors import InvalidInput
 from wdrip.models.base.times import (
@@ -12,6 +11,7 @@ from wdrip.models.base.times import (
     TIME_EXAMPLES,
     AmbiguousTime,
     is_likely_range,
+    lacks_zone,
     parse_age,
     parse_time,
 )
@@ -19,7 +19,7 @@ from wdrip.models.base.times import (
 _ZONE_NAME = re.compile(
     r"(?P<time>.*:\d\d(?:\.\d+)?)\s*\[?(?P<zone>(?!UTC|GMT)[A-Z]{3,5}|[A-Za-z]+/[\w/-]+)\]?(?P<year> \d{4})?"
 )
-_POSSIBLE_RANGE = re.compile(r".*[^:\d](?P<start>\d\d?:?\d\d(?::\d\d)?) ?[-\u2013](?P<end>\d\d?:?\d\d[\d:]*)")
+_ONE_TIME = "write one time with its zone as an offset, such as 2026-01-31T14:02+08:00"
 
 
 def parse_at(text: str, now: datetime, backup: str | None = None) -> datetime:
@@ -40,12 +40,12 @@ def parse_since(text: str, now: datetime) -> datetime:
     """Parse --since. Raises InvalidInput."""
     time = _parse_age_or_time("--since", text, now)
     if time > now:
-        raise InvalidInput("--since", "is in the future", "times without an offset are in UTC")
+        raise InvalidInput("--since", "is in the future", "check the date and the time zone")
     return time
 
 
 def _parse_age_or_time(option: str, text: str, now: datetime) -> datetime:
-    """Parse an age, or a time that is in UTC unless it has an offset."""
+    """Parse an age or a time, and return it in UTC. Raises InvalidInput."""
     try:
         try:
             time = now - parse_age(text)
@@ -53,8 +53,7 @@ def _parse_age_or_time(option: str, text: str, now: datetime) -> datetime:
             time = _parse_time(option, text.strip())
         time = time.astimezone(UTC)
     except AmbiguousTime as error:
-        remedy = "write one time with its zone as an offset, such as 2026-01-31T14:02+08:00"
-        raise InvalidInput(option, f"{text!r} {error}", remedy) from None
+        raise InvalidInput(option, f"{text!r} {error}", _ONE_TIME) from None
     except (ValueError, OverflowError):
         remedy = f"write an age such as {DURATION_EXAMPLES}, or a time such as {TIME_EXAMPLES}"
         raise InvalidInput(option, f"{text!r} is neither an age nor a time", remedy) from None
@@ -62,24 +61,26 @@ def _parse_age_or_time(option: str, text: str, now: datetime) -> datetime:
 
 
 def _parse_time(option: str, text: str) -> datetime:
-    """Parse a time, and log how it is read if the user could mean another zone. Raises ValueError."""
+    """Parse a time. Raises ValueError, or InvalidInput with the spelling of each time that it can mean."""
     try:
         time = parse_time(text)
     except ValueError:
         if not (named := _ZONE_NAME.fullmatch(text)):
             raise
-        time = _in_local_zone(parse_time(named["time"] + (named["year"] or "")), named["zone"])
-        log(f"{option}: {named['zone']} is read as this host's time zone, UTC{time:%z}")
-    if time.tzinfo is None:
-        if (local := datetime.now().astimezone()).utcoffset():
-            log(f"{option} has no time zone, and is read as UTC; for local time, add {local:%z}")
-        return time.replace(tzinfo=UTC)
+        return _in_local_zone(parse_time(named["time"] + (named["year"] or "")), named["zone"])
     # A script that prints the local time with its offset must keep working at every hour.
-    if is_likely_range(text, time) and time.utcoffset() != time.astimezone().utcoffset():
-        raise AmbiguousTime(RANGE_PROBLEM)
-    found = _POSSIBLE_RANGE.fullmatch(text)
-    if found and timedelta(hours=time.hour, minutes=time.minute) < -(time.utcoffset() or timedelta(0)):
-        log(f"{option}: -{found['end']} is read as a time zone, and not as the end of a range")
+    if time.tzinfo is not None and time.utcoffset() == time.astimezone().utcoffset():
+        return time
+    if lacks_zone(text, time):
+        utc = time.astimezone(UTC) if time.tzinfo else time.replace(tzinfo=UTC)
+        local = utc.replace(tzinfo=None).astimezone()
+        if local.utcoffset():
+            remedy = f"write {local.isoformat()} for this host's time, or {utc.isoformat()[:-6]}Z for UTC"
+            raise InvalidInput(option, f"{text!r} has no time zone", remedy)
+        return utc
+    if is_likely_range(text, time):
+        remedy = f"{_ONE_TIME}, or {time.isoformat()} if it ends in its time zone"
+        raise InvalidInput(option, f"{text!r} {RANGE_PROBLEM}", remedy)
     return time
 
 

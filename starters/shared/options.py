@@ -87,7 +87,7 @@ def at_option(function: _Function) -> _Function:
     @click.option(
         "--at",
         metavar="TIME",
-        help="The state at TIME: 15m (ago) or 2026-01-31T14:02:31+08:00. A time without a zone is in UTC.",
+        help="The state at TIME: 15m (ago) or 2026-01-31T14:02:31+08:00. Add the zone, except on a UTC host.",
     )
     @wraps(function)
     def command(*arguments: Any, at: str | None, **options: Any) -> Any:

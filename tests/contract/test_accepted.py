@@ -1,4 +1,4 @@
-"""A file that a release accepted is still accepted, and has the same values."""
+"""A file that a release accepted is still accepted, and has the same values, unless it has a mistake."""
 
 import json
 
@@ -24,9 +24,28 @@ CORRECTED = {
 CHANGELOG.md lists each, and `BASE_60`.
 """
 BASE_60 = ("0.3.0", "cluster: base 60")
+MISTAKES = {
+    "access: two contexts of one name": "rename or remove",
+    "access: two providers of one name": "rename or remove",
+    "access: variable without braces": "envsubst",
+    "cluster: quoted variable in the OIDC client": "!!str",
+    "cluster: variable in the OIDC client": "!!str",
+    "cluster: quoted variable in an argument": "!!str",
+    "cluster: variable in an argument": "!!str",
+    "cluster: window": "Pacific/Pitcairn for UTC-8",
+    "cluster: region of a copy with oss-": "write cn-beijing",
+}
+"""The files that releases used after a warning, and a part of today's remedy. See CHANGELOG.md."""
+REJECTED = {key for key in RECORDED if key[1] in MISTAKES}
 
 
-@pytest.mark.parametrize("key", sorted(RECORDED.keys() - {BASE_60}), ids=" ".join)
+@pytest.mark.parametrize("key", sorted(REJECTED), ids=" ".join)
+def test_mistake_that_a_release_accepted_is_rejected_with_its_remedy(key, tmp_path):
+    with pytest.raises(InvalidInput, match=MISTAKES[key[1]]):
+        read_values(key[1], RECORDED[key]["text"], tmp_path)
+
+
+@pytest.mark.parametrize("key", sorted(RECORDED.keys() - {BASE_60} - REJECTED), ids=" ".join)
 def test_accepted_file_keeps_its_values(key, tmp_path):
     file = RECORDED[key]
     expected = file["values"] | CORRECTED.get(key, {})

@@ -126,8 +126,8 @@ def test_wrong_usage(arguments: list[str], line: str, capsys: Output) -> None:
 
 
 def test_output_format_before_a_subcommand_is_not_ignored_silently(capsys: Output) -> None:
-    backup.main(["-o", "json", "verify"])
-    assert "-o is ignored here; write it after `verify`" in capsys.readouterr().err
+    assert backup.main(["-o", "json", "verify"]) == 2
+    assert "write `-o json` after `verify`" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("command", [[], ["verify"]])

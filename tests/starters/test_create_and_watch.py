@@ -107,7 +107,7 @@ def test_create_sends_the_files_beside_the_configuration_and_wait_follows_to_the
 
     log, record = capsys.readouterr().err, user.world.index[name]
     assert "create done, Running" in log
-    assert f"chmod 600 {user.config}" in log, "a configuration that others can read gets a warning"
+    assert user.config.stat().st_mode & 0o777 == 0o600, "a configuration that others can read becomes private"
     assert record.config.kubernetes.audit_policy.rules[0].level == "Metadata"
     assert "note: addons.manifests: " in log
     assert log.count("note: a note") == 1, "a note of the acceptance is not repeated at the end"

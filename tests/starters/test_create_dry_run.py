@@ -167,14 +167,13 @@ def test_worker_does_not_start_when_it_is_given_an_argument(monkeypatch, capsys,
     assert "usage: python -m worker" in "".join(capsys.readouterr())
 
 
-def test_warnings_of_the_file_and_its_audit_policy_go_to_stderr(dry_run, tmp_path, capsys):
+def test_mistakes_of_the_file_and_its_audit_policy_are_errors(dry_run, tmp_path, capsys):
     (tmp_path / "audit.yaml").write_text(edited(AUDIT, "get, list", "get，list"), encoding="utf-8")
-    assert dry_run(edited(in_kubernetes("auditPolicyFile: audit.yaml"), "192.168.0.1", "10.0.0.256")) == 0
+    assert dry_run(edited(in_kubernetes("auditPolicyFile: audit.yaml"), "192.168.0.1", "10.0.0.256")) == 2
     printed = capsys.readouterr()
-    assert yaml.safe_load(printed.out)["sans"] == ["10.0.0.256"]
-    assert "warning: sans[0]: is not an IP address" in printed.err
+    assert printed.out == ""
+    assert "wdrip: sans[0]: is not an IP address" in printed.err
     assert "(audit.yaml, line 5)" in printed.err
-    assert len(read_cluster_file(tmp_path / "config.yaml").warnings) == 2
 
 
 @pytest.mark.parametrize(

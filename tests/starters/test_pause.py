@@ -102,10 +102,11 @@ def test_windows_are_set_shown_and_removed(user, cluster, capsys):
     assert "Asia/Shanghai" in capsys.readouterr().out
     status.main([cluster])
     assert "maintenance window: open" in capsys.readouterr().out
-    assert maintenance.main([cluster, "--schedule", "0 2 * * SAT", "--time-zone", "Etc/GMT+8"]) == 0
+    assert maintenance.main([cluster, "--schedule", "0 2 * * SAT", "--time-zone", "Etc/GMT+8"]) == 2
+    assert "wdrip: --time-zone: is UTC-8" in capsys.readouterr().err
+    assert maintenance.main([cluster, "--schedule", "0 2 * * SAT", "--time-zone", "Etc/GMT-8"]) == 0
     printed = capsys.readouterr()
     assert printed.out.split()[:4] == ["SCHEDULE", "DURATION", "TIME-ZONE", "STATE"]
-    assert "warning: --time-zone: is UTC-8" in printed.err
     assert maintenance.main([cluster, "--off"]) == 0
     assert "no maintenance window" in capsys.readouterr().err
 

@@ -1,6 +1,7 @@
 """The commands that messages about the configuration, the bucket and the worker advise are run, and help."""
 
 import json
+import os
 import subprocess
 from contextlib import ExitStack
 from unittest.mock import AsyncMock, Mock
@@ -51,7 +52,14 @@ def test_files_that_others_can_read_are_made_private_as_advised(
     monkeypatch.setenv("WDRIP_CONFIG", str(config))
     for path in (config, key_file):
         path.chmod(0o644)
-        assert main(["get"]) == 0
+        assert main(["get"]) == main(["get"]) == 0
+        assert capsys.readouterr().err.count("has made it private") == 1
+        assert path.stat().st_mode & 0o777 == 0o600
+
+        path.chmod(0o644)
+        with monkeypatch.context() as another_user:
+            another_user.setattr(os, "geteuid", lambda: config.stat().st_uid + 1)
+            assert main(["get"]) == 0
         subprocess.run(["chmod", *find_arguments(capsys.readouterr().err, "chmod")], check=True)
         assert main(["get"]) == 0
         assert "others can read it" not in capsys.readouterr().err

@@ -14,7 +14,6 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from wdrip.errors import InvalidInput, PermanentError
-from wdrip.models.base.files.paths import find_path_mistake, find_unset_variable
 from wdrip.models.config.provider import Provider
 from wdrip.security.key_file import FIELD, KEY_BYTES, MasterKey, create_file, is_missing, read_keys
 
@@ -126,11 +125,9 @@ def generate_key_file(path: Path) -> bool:
 
 def write_key_file(path: Path, keys: MasterKey) -> bool:
     """Write the key file (mode 0600) unless it exists; True if this call did. Of two concurrent callers
-    one wins. Raises InvalidInput when it cannot be written, or the path is not the one that was meant."""
+    one wins. Raises InvalidInput when it cannot be written."""
     if not is_missing(path):
         return False
-    if cause := find_path_mistake(str(path)) or find_unset_variable(str(path)):
-        raise InvalidInput(FIELD, f"no key is created at {path}: it {cause[0]}", cause[1])
     try:
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         return create_file(path, keys)

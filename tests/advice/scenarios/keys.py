@@ -65,7 +65,7 @@ SCENARIOS: dict[tuple[str, str], tuple[int, list[str]]] = {
         1,
         ["tests/wdrip/clients/credentials/test_profile_file.py::test_a_profile_is_configured_as_advised"],
     ),
-    ("wdrip/models/config/provider.py", "chmod 600"): (
+    ("wdrip/models/base/files/permissions.py", "chmod 600"): (
         1,
         [_SETUP + "files_that_others_can_read_are_made_private_as_advised"],
     ),

@@ -127,10 +127,11 @@ def test_bad_key_file_gets_one_line_and_changes_nothing(team: Team, capsys, text
         assert team.state() == before
 
 
-def test_key_file_that_others_can_read_gets_a_warning(team: Team, capsys):
+def test_key_file_that_others_can_read_is_made_private(team: Team, capsys):
     team.fill().key_file.chmod(0o644)
     assert get.main(["-r", "backup", "-n", "prod"]) == 0
-    assert f"run `chmod 600 {team.key_file}`" in capsys.readouterr().err
+    assert f"note: {team.key_file} contains secrets" in capsys.readouterr().err
+    assert team.key_file.stat().st_mode & 0o777 == 0o600
 
 
 def test_show_compares_file_and_bucket_and_writes_nothing(team: Team, capsys):

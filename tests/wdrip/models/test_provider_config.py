@@ -103,14 +103,6 @@ def test_no_secret_shows_in_text(tmp_path: Path) -> None:
     assert not any("very-secret" in text or "other-secret" in text for text in texts)
 
 
-def test_file_that_others_can_read_is_warned_about(tmp_path: Path) -> None:
-    assert load(tmp_path).warnings() == []
-    (tmp_path / ".wdrip" / "config").chmod(0o640)
-    (warning,) = load(tmp_path, None).warnings()
-    assert "others can read it" in warning
-    assert f"chmod 600 {tmp_path}" in warning
-
-
 def test_placeholders_are_rejected(tmp_path: Path) -> None:
     field = "providers[0].provider.value.accessKeyId: is still a placeholder; replace it"
     for text in ("{replace-with-your-own-accessKeyId}", '"{replace-with-your-own-accessKeyId}"', '""'):

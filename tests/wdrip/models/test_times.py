@@ -1,6 +1,7 @@
 """Durations and times mean the same in every flag and file."""
 
 import random
+import re
 import time
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta, timezone
@@ -10,10 +11,9 @@ import pytest
 
 from starters.cli import command, main
 from starters.runtime.times import format_utc_and_local, parse_at, parse_since
-from tests.wdrip.models.files.samples import CLUSTER, cluster, warnings_of
+from tests.wdrip.models.files.samples import CLUSTER, cluster
 from wdrip.errors import InvalidInput
 from wdrip.models.base.times import parse_duration, parse_time
-from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.maintenance import MaintenanceWindow
 
 NOW = datetime(2027, 1, 1, tzinfo=UTC)
@@ -88,7 +88,7 @@ def test_other_times_are_rejected(text):
 @pytest.mark.parametrize("arguments", [["version", "-o", "json\r"], ["version", "-ojson", "\r"]])
 def test_carriage_return_at_the_end_of_an_argument_is_named(arguments, capsys):
     assert main(arguments) == 2
-    assert "argument 3 ends in a carriage return" in capsys.readouterr().err
+    assert "argument 3: ends in a carriage return" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize(
@@ -136,6 +136,8 @@ def test_flags_take_times_as_people_and_programs_write_them(text):
         ("2026-05-04 09:00-10:00", "range"),
         ("2026年5月4日 9：00\u20139：30", "range"),
         ("2026-05-04 09:00:00-10:00:00", "range"),
+        ("2026-05-04 09:00:00-10:00", "range"),
+        ("2026-05-04 0900-1000", "range"),
         ("2026-05-04 23:30-01:00", "range"),
         ("2026-05-04 14:02-05", "range"),
         ("2026-05-04 9:30-10", "range"),
@@ -163,26 +165,32 @@ def test_local_times_that_wdrip_prints_are_read_back(set_zone, zone, hour):
         assert parse_at(text, NOW) == meant
 
 
+@pytest.mark.parametrize("parse", [parse_at, parse_since])
 @pytest.mark.parametrize(
-    ("clock", "note"),
-    [
-        ("09:00", "add +0800"),
-        ("09:00 CST", "host's time zone"),
-        *((clock, "end of a range") for clock in ("09:00:00-10:00", "0900-1000")),
-    ],
+    ("text", "hour"),
+    [("2026-05-04 14:00", 14), ("2026-05-04", 0), ("2026-05-04-09:00", 9), ("2026-05-04_14-00", 14)],
 )
-def test_assumed_zone_is_logged(set_zone, capsys, clock, note):
+def test_time_without_a_zone_is_rejected_with_both_spellings_except_in_utc(set_zone, parse, text, hour):
+    in_utc = datetime(2026, 5, 4, hour, tzinfo=UTC)
+    assert parse(text, NOW) == in_utc
     set_zone("CST-8")
-    parse_at("2026-05-04T09:00-05:00", NOW)
-    assert not capsys.readouterr().err
-    parse_at(f"2026-05-04 {clock}", NOW)
-    assert note in capsys.readouterr().err
+    with pytest.raises(InvalidInput, match="has no time zone") as refused:
+        parse(text, NOW)
+    spellings = re.findall(r"2026\S+", refused.value.remedy)
+    assert [parse(spelling, NOW) for spelling in spellings] == [in_utc - timedelta(hours=8), in_utc]
+
+
+def test_host_that_is_in_utc_only_in_winter_needs_the_zone_in_summer(set_zone):
+    set_zone("GMT0BST,M3.5.0/1,M10.5.0")
+    assert parse_at("2026-12-04 14:00", NOW) == datetime(2026, 12, 4, 14, tzinfo=UTC)
+    with pytest.raises(InvalidInput, match=r"2026-07-04T14:00:00\+01:00"):
+        parse_at("2026-07-04 14:00", NOW)
 
 
 @pytest.mark.parametrize(
     ("zone", "clock"),
     [
-        *(("UTC0", clock) for clock in ("T09:00-10:00", " 09:00 -10:00", " 09:00:00-10:00", " 14:00-05:00")),
+        *(("UTC0", clock) for clock in ("T09:00-10:00", " 09:00 -10:00", "T09:00:00-10:00", " 14:00-05:00")),
         *(("UTC0", clock) for clock in ("T14:00-05", " 14:00 -05", " 14:00:00-05")),
         ("EST5", " 14:00-05"),
         ("HST10", " 09:00-10:00"),
@@ -193,15 +201,20 @@ def test_western_zone_is_not_taken_for_a_range(set_zone, zone, clock):
     assert parse_at(f"2026-05-04{clock}", NOW) == datetime(2026, 5, 4, 19, tzinfo=UTC)
 
 
-@pytest.mark.parametrize(("clock", "cause"), [("10-03", "no colon"), ("09:10-09:20", "range")])
+@pytest.mark.parametrize(
+    ("clock", "cause"),
+    [
+        (" 10-03", "no colon"),
+        (" 09:10-09:20", "range"),
+        (" 09:00-10:00", "range.* or 2026-05-04T09:00:00-10:00 if"),
+        (" 0900-1000", "range"),
+        (" 09:00", "lacks the time zone"),
+        ("-09:00", "lacks the time zone"),
+    ],
+)
 def test_file_with_an_ambiguous_time_is_rejected(clock, cause):
     with pytest.raises(InvalidInput, match=cause):
-        cluster(f"{CLUSTER}certificatesAfter: 2026-05-04 {clock}")
-
-
-def test_file_with_a_zone_that_looks_like_a_range_is_read_with_a_warning():
-    text = f"{CLUSTER}certificatesAfter: 2026-05-04 09:00-10:00"
-    assert "is read as 2026-05-04T19:00:00Z" in str(warnings_of(ClusterConfig, text))
+        cluster(f"{CLUSTER}certificatesAfter: 2026-05-04{clock}")
 
 
 def random_time(chance):

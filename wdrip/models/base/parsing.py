@@ -1,7 +1,7 @@
 """Parses a user's YAML into a model, and reports each problem in one line."""
 
 import re
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from difflib import get_close_matches
 from itertools import islice
@@ -22,6 +22,7 @@ from pydantic_core import CoreSchema, ErrorDetails, PydanticCustomError, Pydanti
 from wdrip.errors import InvalidInput, SeveralInvalid
 from wdrip.models.base.files.characters import (
     OR_QUOTE,
+    OR_TAG,
     Cause,
     find_lookalike,
     find_variable,
@@ -132,25 +133,22 @@ class OneOf:
 
 
 @dataclass(frozen=True)
-class FileWarning:
-    """A probable mistake in a file that is accepted. It has no excerpt of the file, because it is logged."""
+class Mistake:
+    """A value that the model accepts, but that cannot do what was meant.
+
+    It has no excerpt of the file, because a worker may log it.
+    """
 
     location: Location
     problem: str
     remedy: str
     """Ends with the file and the line."""
-    unusable: bool
-    """True if the mistake makes every use of the value fail."""
-
-    def as_error(self) -> InvalidInput:
-        return InvalidInput(_format_path(self.location), self.problem, self.remedy)
-
-    def __str__(self) -> str:
-        return str(self.as_error())
 
 
-def format_warnings(warnings: Sequence[FileWarning]) -> list[str]:
-    return [str(warning) for warning in warnings[:_MAX_PROBLEMS]]
+def reject_mistakes(mistakes: Iterable[Mistake]) -> None:
+    """Raise InvalidInput, or SeveralInvalid, unless there are no mistakes."""
+    if problems := [FieldProblem(item.location, item.problem, item.remedy) for item in mistakes]:
+        raise _to_invalid_input(problems)
 
 
 def field_error(problem: str, remedy: str, field: str = "") -> PydanticCustomError:
@@ -165,15 +163,18 @@ def read_yaml(model: type[Model], text: str, what: str) -> Model:
 
 
 def read_source(model: type[Model], source: Source, variables: Collection[str] = ()) -> Model:
-    """Parse a user's file into `model`, and discard the warnings. Raises InvalidInput."""
-    return read_with_warnings(model, source, variables)[0]
+    """Parse a user's file into `model`. Raises InvalidInput, also for a `Mistake`."""
+    result, mistakes = read_with_mistakes(model, source, variables)
+    reject_mistakes(mistakes)
+    return result
 
 
-def read_with_warnings(
+def read_with_mistakes(
     model: type[Model], source: Source, variables: Collection[str] = ()
-) -> tuple[Model, tuple[FileWarning, ...]]:
-    """Parse a user's file into `model`. `variables` are the names of the environment variables that are set.
+) -> tuple[Model, tuple[Mistake, ...]]:
+    """Parse a user's file into `model`. The caller must reject the mistakes in the values that it uses.
 
+    variables: the names of the environment variables that are set.
     Raises InvalidInput that names the field by its YAML key and shows its line, or SeveralInvalid.
     """
     is_public = find_public_keys(model)  # Tells which values an error may quote.
@@ -190,11 +191,11 @@ def read_with_warnings(
     except NodeError as error:
         raise error.in_file(Lines.of(source, is_public)) from None
     result, model_problems = _validate(model, document)
-    warnings = {warning.location: warning for warning in reader.warnings}
+    mistakes = {mistake.location: mistake for mistake in reader.mistakes}
     if result is not None and not reader.problems:
-        return result, tuple(_to_warning(warning, source) for warning in warnings.values())
+        return result, tuple(_to_mistake(mistake, source) for mistake in mistakes.values())
     # Both the YAML reader and the model can reject a field. Report each mistake once, with its line.
-    problems = _merge_problems(reader.problems[:_MAX_PROBLEMS], model_problems, warnings, root, model)
+    problems = _merge_problems(reader.problems[:_MAX_PROBLEMS], model_problems, mistakes, root, model)
     lines = Lines.of(source, is_public)
     located = [_locate(problem, root, lines) for problem in problems]
     raise _to_invalid_input([_hide_secret_fragment(problem, root, source) for problem in located]) from None
@@ -203,20 +204,21 @@ def read_with_warnings(
 def _merge_problems(
     reader_problems: Sequence[FieldProblem],
     model_problems: Sequence[FieldProblem],
-    warnings: Mapping[Location, FieldProblem],
+    mistakes: Mapping[Location, FieldProblem],
     root: Node,
     model: type[BaseModel],
 ) -> list[FieldProblem]:
     """Return the most helpful message for each field that the YAML reader or the model has rejected.
 
-    The reader sees how a value was typed, so it can name the cause. The first choice is therefore its
-    warning about the rejected value, the second is its problem, and the last is the model's problem.
+    The reader sees how a value was typed, so it can name the cause. The first choice is therefore the
+    mistake in the rejected value, the second is its problem, and the last is the model's problem.
     """
     from_reader = {problem.location: problem for problem in reader_problems}
     for problem in (*from_reader.values(), *model_problems):
-        if not _is_about_key(problem) and (warning := warnings.get(problem.location)):
-            # Drop the advice to add quotes: that would silence the warning, but not make the value valid.
-            from_reader[problem.location] = replace(warning, remedy=warning.remedy.removesuffix(OR_QUOTE))
+        if not _is_about_key(problem) and (mistake := mistakes.get(problem.location)):
+            # Drop the advice to add quotes or a tag: that would not make the value valid.
+            remedy = mistake.remedy.removesuffix(OR_QUOTE).removesuffix(OR_TAG)
+            from_reader[problem.location] = replace(mistake, remedy=remedy)
     from_model = [
         _add_cause(problem, root, model) for problem in model_problems if problem.location not in from_reader
     ]
@@ -254,9 +256,9 @@ def validate_as_user_input(model: type[BaseModel]) -> Callable[[Any], Any]:
     return read
 
 
-def _to_warning(warning: FieldProblem, source: Source) -> FileWarning:
-    place = source.name if warning.line is None else f"{source.name}, line {warning.line + 1}"
-    return FileWarning(warning.location, warning.problem, f"{warning.remedy} ({place})", warning.unusable)
+def _to_mistake(found: FieldProblem, source: Source) -> Mistake:
+    place = source.name if found.line is None else f"{source.name}, line {found.line + 1}"
+    return Mistake(found.location, found.problem, f"{found.remedy} ({place})")
 
 
 def _validate(model: type[Model], document: Mapping[str, Any]) -> tuple[Model | None, list[FieldProblem]]:

@@ -55,8 +55,10 @@ _CLOCK_AND_ZONE = re.compile(
 _WITH_LOCAL_TIME = re.compile(r"([^()]+) \(([^()]+) LOCAL TIME\)")
 _WESTERN_OFFSETS = frozenset(timedelta(hours=-hours) for hours in (*range(1, 13), 2.5, 3.5, 4.5, 9.5))
 _RFC_3339 = re.compile(r"T\d\d:\d\d:\d\d(?:\.\d+)?-(?:0\d|1[01]):\d\d")
-_TWO_CLOCKS = re.compile(r"(?<![T:\d])\d\d?:\d\d(:\d\d)?-\d\d?:\d\d(?(1):\d\d)$")
-"""Two times of day in the same form. Programs write a `T` before the first, or seconds only in the first."""
+_TWO_CLOCKS = re.compile(r"(?<![T:\d])\d\d?:?\d\d(?::?\d\d)?-\d\d?:?\d\d(?::?\d\d)?$")
+"""Two times of day. A time with its zone has a `T` before the first, or a space before the second."""
+_HYPHEN_AS_SEPARATOR = re.compile(r"\d{4}(?:\D\d\d?\D\d\d?|\d{4})(?:-\d[\d:]*|\D\d\d?-00)")
+"""A time of day that ISO 8601 reads as a zone, as in `2026-01-31-09:00` and `2026-01-31_09-00`."""
 _SHORT_RANGE = re.compile(r"(?<![T:\d])\d\d?:\d\d-(\d\d?)$")
 """A range whose end is only a minute or an hour, as in `14:02-05` and `9:30-10`."""
 _LONGEST_RANGE_OVER_MIDNIGHT = timedelta(hours=4)
@@ -191,6 +193,11 @@ def _read_zone(found: re.Match[str]) -> timezone | None:
     if (offset and found["name"] in ("UTC", "GMT")) or not text.startswith(found["repeated"] or ""):
         raise AmbiguousTime("has two different time zones")
     return timezone(offset)
+
+
+def lacks_zone(text: str, time: datetime) -> bool:
+    """True if `text`, which was parsed as `time`, has no time zone, or only a time of day in its place."""
+    return time.tzinfo is None or _HYPHEN_AS_SEPARATOR.fullmatch(_normalize(text)) is not None
 
 
 def is_range_end(offset: timedelta | None) -> bool:

@@ -38,17 +38,25 @@ _ZONE_LINKS = {
     "Zulu": "Etc/UTC",
 }  # fmt: skip
 """IANA's names without an area, and the zones that they stand for."""
+_WESTERN_CITIES = {
+    1: "Atlantic/Cape_Verde", 2: "America/Noronha", 3: "America/Cayenne", 4: "America/Puerto_Rico",
+    5: "America/Panama", 6: "America/Costa_Rica", 7: "America/Phoenix", 8: "Pacific/Pitcairn",
+    9: "Pacific/Gambier", 10: "Pacific/Honolulu", 11: "Pacific/Pago_Pago",
+}  # fmt: skip
+"""Zones without daylight saving time, by the hours that they are behind UTC."""
 _COMMON_YEARS = (2021, 2022, 2023, 2025, 2026, 2027, 2029)
 """Years without 29 February."""
 
 
 def find_reversed_offset(zone: str) -> tuple[str, str] | None:
     """Return a problem and a remedy for a zone such as `Etc/GMT+8`, which looks like UTC+8 but is UTC-8."""
-    match = re.fullmatch(r"Etc/GMT\+([1-9][0-9]?)", zone.strip())
+    match = re.fullmatch(r"Etc/GMT\+([1-9][0-9]?)", zone.strip(), re.IGNORECASE)
     if match is None:
         return None
     problem = f"is UTC-{match[1]}, because the names in `Etc` have the opposite sign"
-    return problem, f"write a city such as Asia/Shanghai, or Etc/GMT-{match[1]} for UTC+{match[1]}"
+    remedy = f"write a city such as Asia/Shanghai, or Etc/GMT-{match[1]} for UTC+{match[1]}"
+    city = _WESTERN_CITIES.get(int(match[1]))
+    return problem, f"{remedy}, or {city} for UTC-{match[1]}" if city else remedy
 
 
 class MaintenanceWindow(StoredDocument):

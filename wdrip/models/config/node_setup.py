@@ -15,7 +15,7 @@ from pydantic import BeforeValidator, Field, SecretStr, StrictInt, model_validat
 
 from wdrip.errors import InvalidInput
 from wdrip.models.base import patterns
-from wdrip.models.base.files.characters import Cause, find_variable, hide_secret
+from wdrip.models.base.files.characters import OR_TAG, Cause, find_variable, hide_secret
 from wdrip.models.base.files.shapes import FreeText, Spelling, Suspicious
 from wdrip.models.base.parsing import OneOf, StoredDocument, field_error
 from wdrip.models.base.times import duration_to_seconds
@@ -53,9 +53,9 @@ def _normalize_mode(text: str) -> str:
 
 def _find_path_mistake(path: str) -> Cause | None:
     if path.endswith(tuple(",;，；、。")):
-        return "ends with punctuation, which becomes part of the file's name", "remove the last character"
+        return "ends with punctuation, which becomes part of the file's name", f"remove that{OR_TAG}"
     cause = find_variable(path)
-    return hide_secret(cause) if cause else None
+    return hide_secret((cause[0], cause[1] + OR_TAG)) if cause else None
 
 
 _Secret = Annotated[SecretStr, BeforeValidator(_require_text)]
@@ -65,7 +65,7 @@ _Command = Annotated[_Secret, FreeText(is_script=True)]
 class SetupFile(StoredDocument):
     """A file that is written before the commands run."""
 
-    path: Annotated[str, FreeText(), Suspicious(_find_path_mistake)] = Field(
+    path: Annotated[str, FreeText(is_one_word=True), Suspicious(_find_path_mistake)] = Field(
         description="Absolute path. Missing folders are created."
     )
     content: Annotated[_Secret, FreeText(unless_key="encoding")] = Field(

@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 from pydantic import AfterValidator, BeforeValidator, Field, SecretStr, Strict, model_validator
 
 from wdrip.models.base.event_kind import EventKind
-from wdrip.models.base.files.characters import Cause
+from wdrip.models.base.files.characters import OR_TAG, Cause
 from wdrip.models.base.files.shapes import Suspicious
 from wdrip.models.base.parsing import Document, field_error
 from wdrip.models.base.times import duration_to_seconds
@@ -67,9 +67,9 @@ def _validate_cluster(pattern: str) -> str:
 
 def _find_address_mistake(url: str) -> Cause | None:
     if re.fullmatch(r"smtp(\+insecure)?://[^/@]+:465/?", url):
-        return "has port 465, where a server expects TLS from the start", "begin it with smtps://"
+        return "has port 465, where a server expects TLS from the start", f"begin it with smtps://{OR_TAG}"
     if found := re.fullmatch(r"smtps://[^/@]+:(25|587)/?", url):
-        return f"has port {found[1]}, where a server expects STARTTLS", "begin it with smtp://"
+        return f"has port {found[1]}, where a server expects STARTTLS", f"begin it with smtp://{OR_TAG}"
     return spellings.find_url_mistake(url)
 
 

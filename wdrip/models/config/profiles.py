@@ -39,7 +39,11 @@ def read_profile(path: str, name: str) -> dict[str, Any]:
         known = ", ".join(key if key.isprintable() and key == key.strip() else repr(key) for key in profiles)
         problem = f"there is no profile {name} in {path} (it has: {known or 'none'})"
         raise InvalidInput(FIELD, problem, f"create it with {configure_command(path, name)}")
-    profile = {key: value for key, value in profiles[name][-1].items() if value}
+    first, *others = profiles[name]
+    if any(other != first for other in others):
+        problem = f"{path} has {len(profiles[name])} different profiles named {name}"
+        raise InvalidInput(FIELD, problem, "remove or rename all but one")
+    profile = {key: value for key, value in first.items() if value}
     if "mode" not in profile:
         problem = f"profile {name} in {path} is not configured yet: it has no mode"
         raise InvalidInput(FIELD, problem, f"run {configure_command(path, name)}")
@@ -48,20 +52,6 @@ def read_profile(path: str, name: str) -> dict[str, Any]:
             problem = f"{key} of profile {name} in {path} {hide_secret(cause)[0]}"
             raise InvalidInput(FIELD, problem, f"correct it there, or run {configure_command(path, name)}")
     return profile
-
-
-def profile_warnings(path: str, name: str) -> list[str]:
-    """Warn if the profile or one of its source profiles is defined twice. Raises InvalidInput."""
-    profiles, warnings = _read_profiles(path, name), []
-    # Follow `source_profile`. Removing each visited profile ends a cycle.
-    while entries := profiles.pop(name, None):
-        if entries[0] != entries[-1]:
-            warnings.append(
-                f"{FIELD}: {path} has {len(entries)} profiles named {name}, of which wdrip reads the last "
-                "and the Alibaba Cloud CLI the first; remove or rename all but one"
-            )
-        name = str(entries[-1].get("source_profile"))
-    return warnings
 
 
 def _read_profiles(path: str, wanted: str) -> dict[str, list[dict[str, Any]]]:

@@ -2,8 +2,6 @@
 
 import os
 import re
-import shlex
-import stat
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -13,17 +11,18 @@ from typing import Annotated, Literal, Self
 
 from pydantic import BeforeValidator, Field, SecretStr
 
-from wdrip.errors import InvalidInput, SeveralInvalid
+from wdrip.errors import InvalidInput
 from wdrip.models.base import patterns
 from wdrip.models.base.files.characters import Cause, find_non_ascii, hide_secret
-from wdrip.models.base.files.paths import expand_home, expand_path
+from wdrip.models.base.files.paths import exists, expand_home, expand_path, find_path_mistake
+from wdrip.models.base.files.permissions import make_private
 from wdrip.models.base.files.shapes import Ascii, OverriddenBy, Suspicious, UniqueBy, Verbatim
 from wdrip.models.base.files.source import Source
-from wdrip.models.base.parsing import Document, FileWarning, field_error, format_warnings, read_with_warnings
+from wdrip.models.base.files.typed import DUPLICATE
+from wdrip.models.base.parsing import Document, Mistake, field_error, read_with_mistakes, reject_mistakes
 from wdrip.models.config import spellings
 from wdrip.models.config.credentials import ENV_TOKEN, Credentials
 from wdrip.models.config.notifications import Notifications
-from wdrip.models.config.profiles import profile_warnings
 
 DEFAULT_PATH = "~/.wdrip/config"
 DEFAULT_KEY_FILE = "~/.wdrip/encryption.key"
@@ -34,6 +33,7 @@ ENV_GENERATE_KEY = "WDRIP_GENERATE_KEY"
 ENV_KEY_ID = "ALIBABA_CLOUD_ACCESS_KEY_ID"
 ENV_KEY_SECRET = "ALIBABA_CLOUD_ACCESS_KEY_SECRET"  # noqa: S105 - a variable's name
 
+_NAMES = ("name", "provider-key", "current-context")
 _PLACEHOLDER = re.compile(r"\{?replace-with-your-own", re.IGNORECASE)
 
 
@@ -59,8 +59,8 @@ def _validate_url(value: object) -> object:
 
 _Url = Annotated[str, BeforeValidator(_validate_url), Ascii(), spellings.URL]
 _Path = Annotated[str, Verbatim(), spellings.PATH]
-_OWN_KEY = Suspicious(_find_key_placeholder, unusable=True)
-_OWN_BUCKET = Suspicious(_find_bucket_placeholder, unusable=True)
+_OWN_KEY = Suspicious(_find_key_placeholder, finds_placeholder=True)
+_OWN_BUCKET = Suspicious(_find_bucket_placeholder, finds_placeholder=True)
 _TEMPORAL_PROFILE = ("TEMPORAL_PROFILE", "TEMPORAL_CONFIG_FILE")
 
 
@@ -124,7 +124,7 @@ class ProviderValue(Document):
     endpoints: Endpoints = Field(
         default_factory=Endpoints, description="Addresses of the services; default: Alibaba Cloud's own."
     )
-    encryption_key_file: _Path = Field(
+    encryption_key_file: Annotated[str, Verbatim()] = Field(
         default=DEFAULT_KEY_FILE,
         alias="encryptionKeyFile",
         description="Key that encrypts secrets in the bucket; created with mode 0600 by `wdrip key create`, "
@@ -134,7 +134,7 @@ class ProviderValue(Document):
     version_policy: Literal["exact", "nearest"] = Field(
         default="nearest",
         alias="versionPolicy",
-        description="`nearest`: a create uses the nearest package of the same Kubernetes minor version, with "
+        description="`nearest`: a create uses the requested Kubernetes release or the next newer patch, with "
         "its own etcd, and with containerd in place of docker; `wdrip get` shows requested and actual "
         "versions. `exact`: a create is rejected unless a package has all requested versions.",
     )
@@ -278,12 +278,11 @@ class WdripConfig:
 
     path: Path
     file: ConfigFile
-    mode: int
-    """Permission bits of the file."""
     environment: Mapping[str, str] = field(repr=False)
     context: str | None = None
     """The value of --context; None if the environment or the file selects the context."""
-    file_warnings: tuple[FileWarning, ...] = ()
+    mistakes: tuple[Mistake, ...] = ()
+    """They stop only those who use their provider, or Temporal: see `require_usable`."""
 
     @classmethod
     def load(cls, environment: Mapping[str, str] | None = None, context: str | None = None) -> Self:
@@ -295,7 +294,6 @@ class WdripConfig:
         path = expand_home(environment.get(ENV_CONFIG) or DEFAULT_PATH, environment)
         try:
             source = Source.read(path)
-            mode = stat.S_IMODE(path.stat().st_mode)
         except FileNotFoundError:
             remedy = "write it as in docs/get-started/install.md, or start the local cloud with `wdrip up`"
             raise InvalidInput(str(path), "there is no configuration file", remedy) from None
@@ -303,80 +301,67 @@ class WdripConfig:
             raise InvalidInput(str(path), f"cannot be read ({error.strerror})", "fix the file") from None
         variables = dict(environment)
         names = frozenset(name for name, value in variables.items() if value)
-        file, warnings = _parse(source, names)
-        return cls(path, file, mode, variables, context, warnings)
+        file, mistakes = _parse(source, names)
+        return cls(path, file, variables, context, mistakes)
 
     def resolve_path(self, key: str, text: str) -> Path:
         """Resolve the path `text` of the setting `key`: `~` and variables are expanded, and a relative path
         starts at this file's folder. Raises InvalidInput if a variable is not set."""
         return expand_path(key, text, self.path.absolute().parent, self.environment)
 
-    def warnings(self) -> list[str]:
-        """Return a line for each probable mistake, and for each file with secrets that others can read."""
-        # An invalid context or provider is not a warning: the command that needs it raises the error.
-        current = None
-        with suppress(InvalidInput):
-            current = self.current_provider_key
-        # An unusable value of the current provider is reported as an error instead.
-        shown = [
-            warning
-            for warning in self.file_warnings
-            if not (warning.unusable and self._is_about_provider(warning, current))
-        ]
-        lines = permission_warnings(self.path, self.mode) + format_warnings(shown)
+    def make_private(self) -> list[str]:
+        """Make this file and the providers' key files private. Return the lines for the user."""
+        paths = [self.path]
         for entry in self.file.providers:
-            lines += self._key_file_warnings(entry.provider.value.encryption_key_file)
             with suppress(InvalidInput):
-                credentials = self.provider(entry.name).credentials
-                if credentials.profile:
-                    lines += profile_warnings(credentials.profile_file, credentials.profile)
-        return list(dict.fromkeys(lines))
-
-    def _key_file_warnings(self, text: str) -> list[str]:
-        try:
-            path = self.resolve_path("encryptionKeyFile", text)
-            return permission_warnings(path, path.stat().st_mode)
-        except InvalidInput as error:
-            return [f"{error} ({self.path})"]
-        except OSError:
-            return []
+                paths.append(self._resolve_key_file("", entry.provider.value.encryption_key_file))
+        return list(filter(None, map(make_private, dict.fromkeys(paths))))
 
     def _resolve_key_file(self, key: str, text: str) -> Path:
-        """Resolve the key file's path. An unset variable is not an error yet: many commands need no key."""
-        try:
-            return self.resolve_path(key, text)
-        except InvalidInput:
-            # Unlike an unset variable, a NUL would make every use of the path raise ValueError.
-            if "\0" in text:
-                raise
-            return expand_home(text, self.environment).absolute()
+        """Resolve the key file's path. Raises InvalidInput for a mistake in it, unless a key is there.
 
-    def _is_about_provider(self, warning: FileWarning, provider_key: str | None) -> bool:
-        """True if the warning is about the provider that this key selects."""
-        keys = [entry.name for entry in self.file.providers]
-        return provider_key in keys and warning.location[:2] == ("providers", keys.index(provider_key))
+        Earlier releases have created keys at such paths, and those keys must stay in use.
+        """
+        try:
+            path = self.resolve_path(key, text)
+        except InvalidInput:
+            if not exists(path := expand_home(text, self.environment).absolute()):
+                raise
+        if (cause := find_path_mistake(text)) and not exists(path):
+            raise InvalidInput(key, cause[0], f"{cause[1]} ({self.path})")
+        return path
 
     def require_usable(self, *section: str | int) -> None:
-        """Raise InvalidInput if a section such as `temporal` has a value that would fail every request."""
-        errors = [
-            warning.as_error()
-            for warning in self.file_warnings
-            if warning.unusable and warning.location[: len(section)] == section
-        ]
-        if errors:
-            raise errors[0] if len(errors) == 1 else SeveralInvalid(errors)
+        """Raise InvalidInput if a section such as `temporal` has a mistake."""
+        reject_mistakes(item for item in self.mistakes if item.location[: len(section)] == section)
+
+    def _reject_mistaken_names(self) -> None:
+        """Raise InvalidInput for an unusual name, which is a mistake only if a reference does not match."""
+        reject_mistakes(item for item in self.mistakes if item.location[-1] in _NAMES)
+
+    def find_unusable_providers(self) -> dict[str, InvalidInput]:
+        """Return the error of each provider that has a mistake, by the provider's key."""
+        errors = {}
+        for index, entry in enumerate(self.file.providers):
+            try:
+                self.require_usable("providers", index, "provider")
+                field = f"providers[{index}].provider.value.encryptionKeyFile"
+                self._resolve_key_file(field, entry.provider.value.encryption_key_file)
+            except InvalidInput as error:
+                errors[entry.name] = error
+        return errors
+
+    def warnings(self) -> list[str]:
+        """Return a line for each provider that a mistake makes unusable. Commands report it on first use."""
+        return [f"provider {key} is not used: {why}" for key, why in self.find_unusable_providers().items()]
 
     def require_as_usable_as(self, previous: "WdripConfig") -> None:
         """Raise InvalidInput if an edit has broken the `temporal` section or a previously usable provider."""
         self.require_usable("temporal")
-        for entry in previous.file.providers:
-            if (warning := self._find_unusable(entry.name)) and not previous._find_unusable(entry.name):
-                raise warning.as_error()
-
-    def _find_unusable(self, key: str) -> FileWarning | None:
-        """Return the first warning about a value that makes the provider `key` unusable, or None."""
-        unusable = (warning for warning in self.file_warnings if warning.unusable)
-        return next((warning for warning in unusable if self._is_about_provider(warning, key)), None)
+        for key, error in self.find_unusable_providers().items():
+            was_there = any(entry.name == key for entry in previous.file.providers)
+            if was_there and key not in previous.find_unusable_providers():
+                raise error
 
     @property
     def current_provider_key(self) -> str:
@@ -386,6 +371,7 @@ class WdripConfig:
         for entry in self.file.contexts:
             if entry.name == name:
                 return entry.context.provider_key
+        self._reject_mistaken_names()
         raise InvalidInput(where, f"there is no context {name}", f"name one of: {known}")
 
     @property
@@ -415,9 +401,10 @@ class WdripConfig:
         key = key or self.current_provider_key
         for index, entry in enumerate(self.file.providers):
             if entry.name == key:
-                self.require_usable("providers", index)
+                self.require_usable("providers", index, "provider")
                 return self._resolve(entry, f"providers[{index}].provider.value")
         known = ", ".join(entry.name for entry in self.file.providers) or "none"
+        self._reject_mistaken_names()
         raise InvalidInput("providers", f"there is no provider {key} in {self.path}", f"known: {known}")
 
     def _resolve(self, entry: ProviderEntry, where: str) -> Provider:
@@ -487,14 +474,22 @@ class WdripConfig:
         return token or None
 
 
-def permission_warnings(path: Path, mode: int) -> list[str]:
-    """Return a warning if other users have access to a file with secrets. `mode` is from `stat`."""
-    if mode & (stat.S_IRWXG | stat.S_IRWXO):
-        return [f"{path} contains secrets and others can read it; run `chmod 600 {shlex.quote(str(path))}`"]
-    return []
-
-
 @lru_cache(maxsize=1)
-def _parse(source: Source, variables: frozenset[str]) -> tuple[ConfigFile, tuple[FileWarning, ...]]:
-    """Parse the file. Cached, because a worker reads it for every client that an activity creates."""
-    return read_with_warnings(ConfigFile, source, variables)
+def _parse(source: Source, variables: frozenset[str]) -> tuple[ConfigFile, tuple[Mistake, ...]]:
+    """Parse the file. Cached, because a worker reads it for every client that an activity creates.
+
+    Raises InvalidInput, also for a mistake that no later use would reveal, such as a receiver's address.
+    """
+    file, mistakes = read_with_mistakes(ConfigFile, source, variables)
+    reject_mistakes(
+        item for item in mistakes if item.location[0] == "notifications" or item.problem.startswith(DUPLICATE)
+    )
+    return file, tuple(item for item in mistakes if not _is_own_region(item, file))
+
+
+def _is_own_region(mistake: Mistake, file: ConfigFile) -> bool:
+    """True for a region such as `local` of a provider with its own endpoints, which may have any name."""
+    if mistake.problem != spellings.NOT_A_REGION:
+        return False
+    value = file.providers[int(mistake.location[1])].provider.value
+    return value.endpoints.oss is not None and value.region.isascii()

@@ -5,7 +5,7 @@ from typing import Annotated, Self
 
 from pydantic import AfterValidator, Field, model_validator
 
-from wdrip.models.base.files.characters import Cause
+from wdrip.models.base.files.characters import OR_TAG, Cause
 from wdrip.models.base.files.shapes import Suspicious
 from wdrip.models.base.parsing import StoredDocument, field_error
 from wdrip.models.config import spellings
@@ -18,7 +18,8 @@ _DOCKER_HUB = ("registry-1.docker.io", "index.docker.io", "registry.hub.docker.c
 
 def _find_host_mistake(host: str) -> Cause | None:
     if host.removesuffix(":443") in _DOCKER_HUB or host == "docker.io:443":
-        return "does not apply to images such as `nginx` or `docker.io/library/nginx`", "write docker.io"
+        problem = "does not apply to images such as `nginx` or `docker.io/library/nginx`"
+        return problem, f"write docker.io{OR_TAG}"
     if re.fullmatch("[a-z0-9-]+", host) and host != "localhost":
         problem = "has no dot or port, so containerd reads it as a Docker Hub user and not as a registry"
         return problem, "write the registry's full name, or add its port"

@@ -1,14 +1,16 @@
-"""Values that a user's file may spell in several ways, or that get a warning when the file is read."""
+"""Values that a user's file may spell in several ways, or in which wdrip looks for mistakes."""
 
 import re
 import unicodedata
 from ipaddress import ip_address
 
 from wdrip.models.base import patterns
-from wdrip.models.base.files.characters import Cause, find_variable
+from wdrip.models.base.files.characters import OR_TAG, Cause, find_variable
 from wdrip.models.base.files.paths import find_path_mistake
 from wdrip.models.base.files.shapes import Spelling, Suspicious
 from wdrip.models.base.parsing import field_error
+
+NOT_A_REGION = "is not a region id"
 
 _BEGIN, _END = "-----BEGIN CERTIFICATE-----", "-----END CERTIFICATE-----"
 _CERTIFICATE = re.compile(rf"{_BEGIN}([A-Za-z0-9+/=\s]+){_END}")
@@ -72,7 +74,7 @@ def find_url_mistake(text: str) -> Cause | None:
     if "://" in text and _NOTE.search(text):
         return (
             "has a comment or punctuation that would be sent as part of the URL",
-            "remove it, or put ` #` before it",
+            f"remove it, or put ` #` before it{OR_TAG}",
         )
     if "&amp;" in text:
         return "has `&amp;`, as in the source of a web page", "write `&`"
@@ -85,7 +87,7 @@ def _find_region_mistake(text: str) -> Cause | None:
     if match := re.fullmatch(r"([a-z]{2}-[a-z]+)-[a-z]|([a-z]{2}-[a-z]+-[0-9])[a-z]", text):
         return "is a zone id, not a region id", f"write {match[1] or match[2]}"
     if not re.fullmatch(patterns.REGION_OR_ZONE, text):
-        return "is not a region id", "write one such as cn-hangzhou"
+        return NOT_A_REGION, "write one such as cn-hangzhou"
     return None
 
 

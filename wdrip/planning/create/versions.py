@@ -20,6 +20,9 @@ _RUNTIME = "containerd"
 OLDEST_BUILT = "1.20.2"
 """The only 1.20 patch release that can be built without the official downloads."""
 
+_EXAMPLE_RELEASE = (1, 20, 4)
+"""The release in the manual's first example. It is the only one for which a create takes an older patch."""
+
 KNOWN_RELEASES = (OLDEST_BUILT, "1.34.4", "1.35.12", "1.36.8", "1.37.3")
 """A published release of each minor version, for messages that need one."""
 
@@ -41,9 +44,9 @@ class PackageChoice:
 def choose_package(config: ClusterConfig, packages: Sequence[PackageEntry], policy: Policy) -> PackageChoice:
     """Choose the package for `config`. Raises InvalidInput, listing the available ones, if none fits.
 
-    `exact`: Kubernetes, etcd and the runtime must all have the requested versions. `nearest`: the same
-    Kubernetes minor version with the nearest patch level (the higher one in a tie). etcd and containerd come
-    with that package, but etcd must have the requested minor version.
+    `exact`: Kubernetes, etcd and the runtime must all have the requested versions. `nearest`: the requested
+    Kubernetes release, or else the next newer patch of its minor version. etcd and containerd come with that
+    package, but etcd must have the requested minor version.
     """
     fitting = [package for package in packages if package.architecture == ARCHITECTURE]
     candidates = _filter_nearest(config, fitting) if policy == "nearest" else _filter_exact(config, fitting)
@@ -87,25 +90,34 @@ def _filter_exact(config: ClusterConfig, packages: Sequence[PackageEntry]) -> li
 
 
 def _filter_nearest(config: ClusterConfig, packages: Sequence[PackageEntry]) -> list[PackageEntry]:
-    """Return the packages with the closest patch of the requested minor version; the newer wins a tie."""
+    """Return the packages of the requested release, or else those of the nearest one that can replace it."""
     asked = parse_version(config.kubernetes.version)
-    same_minor = [
-        package for package in packages if parse_version(package.versions.kubernetes)[:2] == asked[:2]
-    ]
-    if not same_minor:
-        wanted = ".".join(map(str, asked[:2]))
-        # Suggest a version to build. In the oldest minor, only OLDEST_BUILT needs no official downloads.
-        build = OLDEST_BUILT if minor(OLDEST_BUILT) == asked[:2] else ".".join(map(str, asked))
-        raise _no_package_error("kubernetes.version", f"no package has Kubernetes {wanted}", packages, build)
+    fitting = [package for package in packages if _can_replace(package.versions.kubernetes, asked)]
+    if not fitting:
+        problem = f"no package has Kubernetes {asked[0]}.{asked[1]}"
+        if any(minor(package.versions.kubernetes) == asked[:2] for package in packages):
+            problem += f".{asked[2]} or a newer patch release"
+        raise _no_package_error("kubernetes.version", problem, packages, _nearest_build(asked))
 
-    def distance(package: PackageEntry) -> tuple[bool, int, int]:
-        """Sort key: the exact version first, then the closest patch, then the newer one."""
+    def distance(package: PackageEntry) -> tuple[bool, bool, int]:
+        """Sort key: the exact version first, then newer patches before older ones, then the closest."""
         patch = parse_version(package.versions.kubernetes)[2]
         exact = _is_same_version(config.kubernetes.version, package.versions.kubernetes)
-        return not exact, abs(patch - asked[2]), -patch
+        return not exact, patch < asked[2], abs(patch - asked[2])
 
-    closest = min(distance(package) for package in same_minor)
-    return [package for package in same_minor if distance(package) == closest]
+    closest = min(distance(package) for package in fitting)
+    return [package for package in fitting if distance(package) == closest]
+
+
+def _can_replace(version: str, asked: tuple[int, ...]) -> bool:
+    """True if a create may run this version of Kubernetes. An older patch release lacks security fixes."""
+    oldest = parse_version(OLDEST_BUILT) if asked == _EXAMPLE_RELEASE else asked
+    return minor(version) == asked[:2] and parse_version(version) >= oldest
+
+
+def _nearest_build(asked: tuple[int, ...]) -> str:
+    """Return the release to build under the policy `nearest`. OLDEST_BUILT needs no official downloads."""
+    return OLDEST_BUILT if _can_replace(OLDEST_BUILT, asked) else ".".join(map(str, asked))
 
 
 def _require_same_etcd(asked: str, package: PackageEntry) -> None:
@@ -171,12 +183,12 @@ def choose_build(config: ClusterConfig, packages: Sequence[PackageEntry], policy
     release = ".".join(map(str, asked))
     in_bucket = [package.versions.kubernetes for package in packages if package.architecture == ARCHITECTURE]
     # Of the oldest minor version, only the patch release OLDEST_BUILT can be built without the official
-    # downloads. For that minor, the policy `nearest` therefore accepts any patch release.
-    any_patch_fits = policy == "nearest" and asked[:2] == minor(OLDEST_BUILT)
-    if release in in_bucket or (any_patch_fits and asked[:2] in map(minor, in_bucket)):
+    # downloads. For that minor, the policy `nearest` therefore builds nothing if another patch fits.
+    other_patch_fits = policy == "nearest" and asked[:2] == minor(OLDEST_BUILT)
+    if release in in_bucket or (other_patch_fits and any(_can_replace(one, asked) for one in in_bucket)):
         return None
     _require_buildable(config, release, policy)
-    return OLDEST_BUILT if any_patch_fits else release
+    return _nearest_build(asked) if policy == "nearest" else release
 
 
 def _require_buildable(config: ClusterConfig, release: str, policy: Policy) -> None:

@@ -64,7 +64,8 @@ class KeyWatch:
         config = WdripConfig.load(self._environment)
         required, optional = self._providers(config)
         if not required and not optional:
-            config.require_usable("providers")
+            for error in config.find_unusable_providers().values():
+                raise error
         errors = await self._check_all(config, required)
         _require_key_file_or_generation(required, errors)
         for provider_name, error in errors.items():
@@ -216,7 +217,8 @@ def _warnings_by_subject(problems: Mapping[str, WdripError], config: WdripConfig
     """Return the warnings to log, each under a key that stays the same while its problem lasts."""
     # The text of a bucket's error cannot be the key, because it differs with each request.
     lines = {f"{key}/{_is_key_error(error)}": _describe(key, error) for key, error in problems.items()}
-    return lines | {warning: warning for warning in config.warnings()}
+    files = (line.partition(": ")[2] for line in config.make_private())  # Without `note:` or `warning:`.
+    return lines | {line: line for line in (*config.warnings(), *files)}
 
 
 def _describe(provider: str, error: WdripError) -> str:

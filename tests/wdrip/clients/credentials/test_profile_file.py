@@ -51,17 +51,14 @@ def test_error_names_the_cause_but_no_secret(tmp_path, content, cause):
     assert "Zq9x" not in str(refused.value)
 
 
-def test_last_of_two_profiles_is_used_with_a_warning(tmp_path):
-    config = load(tmp_path, profiles({}, {"access_key_id": "LTAIlast"}))
-    assert Source.of(config.provider()).fetch().access_key_id == "LTAIlast"
-    (warning,) = config.warnings()
-    assert "2 profiles named ops" in warning
-
-
-def test_duplicate_source_profile_gets_the_warning(tmp_path):
-    chained = {"mode": "ChainableRamRoleArn", "source_profile": "base"}
-    (warning,) = load(tmp_path, profiles(chained, {"name": "base"}, {"name": "base", **chained})).warnings()
-    assert "2 profiles named base" in warning
+def test_two_different_profiles_of_one_name_are_rejected_also_as_a_source(tmp_path):
+    chained = {"mode": "ChainableRamRoleArn", "source_profile": "base", "ram_role_arn": "acs:ram::1:role/a"}
+    for name, content in (
+        ("ops", profiles({}, {"access_key_id": "LTAIlast"})),
+        ("base", profiles(chained, {"name": "base"}, {"name": "base", "access_key_id": "LTAIlast"})),
+    ):
+        with pytest.raises(CredentialsError, match=f"2 different profiles named {name}; remove or rename"):
+            Source.of(load(tmp_path, content).provider()).fetch()
 
 
 def test_mistakes_in_what_is_not_used_do_not_matter(tmp_path):

@@ -7,7 +7,7 @@ import pytest
 from tests.world.examples import CONFIG
 from wdrip.errors import InvalidInput, SeveralInvalid
 from wdrip.models.base.files.source import MANIFESTS, Source
-from wdrip.models.base.parsing import format_warnings, read_source, read_with_warnings
+from wdrip.models.base.parsing import read_source, read_with_mistakes
 from wdrip.models.config.audit_policy import AuditPolicy
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.manifests import parse_manifests
@@ -59,9 +59,11 @@ def audit(content):
     return read_source(AuditPolicy, source(content, "audit.yaml"))
 
 
-def warnings_of(model, content):
-    """Return the warnings about a file that is accepted."""
-    return format_warnings(read_with_warnings(model, source(content))[1])
+def mistakes_of(model, content):
+    """Return the errors about a file that has no other problem than mistakes; none if it is accepted."""
+    if not read_with_mistakes(model, source(content))[1]:
+        return []
+    return refusal(lambda text: read_source(model, source(text)), content).splitlines()
 
 
 def manifests(content):

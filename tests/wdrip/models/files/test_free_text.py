@@ -1,10 +1,10 @@
-"""A script or a file's content that YAML changes is read by YAML's rules, with a warning."""
+"""A script or a file's content that YAML changes is rejected, with the way to write it."""
 
 from textwrap import indent
 
 import pytest
 
-from tests.wdrip.models.files.samples import CLUSTER, cluster, refusal, warnings_of
+from tests.wdrip.models.files.samples import CLUSTER, cluster, mistakes_of, refusal
 from wdrip.models.config.cluster import ClusterConfig
 
 
@@ -24,6 +24,7 @@ def file(text, path="/etc/agent"):
     ("written", "read", "cause"),
     [
         ("touch Zq9x\nsync", "touch Zq9x sync", "below `|`"),
+        ("ls Zq9x \\\n-l", "ls Zq9x \\ -l", "below `|`"),
         ("'touch Zq9x\nsync'", "touch Zq9x sync", "below `|`"),
         (">\n#!/bin/sh\ntouch Zq9x", "#!/bin/sh touch Zq9x\n", "`|` in place of `>`"),
         (">\ntouch Zq9x\nsync", "touch Zq9x sync\n", "`|` in place of `>`"),
@@ -36,11 +37,13 @@ def file(text, path="/etc/agent"):
         ("echo '{{ v1.Zq9x }}'", "echo '{{ v1.Zq9x }}'", "cloud-init"),
     ],
 )
-def test_misread_command_gets_a_warning_and_keeps_its_value(written, read, cause):
-    (warning,) = warnings_of(ClusterConfig, command(written))
-    assert warning.startswith("nodeSetup.all.postKubeadmCommands[0]: ")
-    assert cause in warning and "Zq9x" not in warning
-    assert cluster(command(written)).node_setup.all.post_kubeadm_commands[0].get_secret_value() == read
+def test_misread_command_is_rejected(written, read, cause):
+    (error,) = mistakes_of(ClusterConfig, command(written))
+    assert error.startswith("nodeSetup.all.postKubeadmCommands[0]: ")
+    assert cause in error and "Zq9x" not in error
+    if not written.startswith("!"):
+        meant = cluster(command(f"!!str {written}"))
+        assert meant.node_setup.all.post_kubeadm_commands[0].get_secret_value() == read
 
 
 @pytest.mark.parametrize(
@@ -59,15 +62,18 @@ def test_misread_command_gets_a_warning_and_keeps_its_value(written, read, cause
     ],
     ids=lambda text: text[-30:],
 )
-def test_misread_file_gets_a_warning(text, cause):
-    (warning,) = warnings_of(ClusterConfig, text)
-    assert cause in warning and "Zq9x" not in warning
+def test_misread_file_is_rejected(text, cause):
+    (error,) = mistakes_of(ClusterConfig, text)
+    assert cause in error and "Zq9x" not in error
 
 
-def test_ordinary_scripts_and_files_have_no_warning():
+def test_ordinary_scripts_and_files_are_accepted():
     for text in (
         command("echo ${HOME} 'a' #it's a comment"),
         command("'! test -e a'"),
+        command("curl a\n-o b &&\ncat b"),
+        file("content: a", "/etc/agent #settings"),
+        file("content: don't edit # a comment"),
         command(">\ncurl a\n-o b &&\ncat b\n| wc"),
         command(">\nif true; then\n  sync\nfi\n\nsync"),
         command(">-\necho 'a #b'\nc"),
@@ -79,7 +85,7 @@ def test_ordinary_scripts_and_files_have_no_warning():
         file("content: &text |\n  “a”\n  {{ name }}"),
         file("content:\n  YWJj\n  ZGVm\nencoding: base64"),
     ):
-        assert warnings_of(ClusterConfig, text) == []
+        assert mistakes_of(ClusterConfig, text) == []
 
 
 @pytest.mark.parametrize(

@@ -39,11 +39,7 @@ def test_only_the_provider_with_the_value_is_stopped(tmp_path, old, new, cause):
     assert config.provider().access_key_id == "LTAIexample"
     message = refusal(config.provider, "other")
     assert message.startswith(f"providers[1].provider.value.{cause}")
-    assert config.warnings() == [message]
-
-
-def test_error_of_the_current_provider_is_not_a_warning_too(tmp_path):
-    assert load_access(tmp_path, edited(ACCESS, "LTAIexample", "${KEY_ID}")).warnings() == []
+    assert config.warnings() == [f"provider other is not used: {message}"]
 
 
 def test_placeholder_for_temporal_stops_only_the_connection(tmp_path):

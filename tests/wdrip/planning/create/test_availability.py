@@ -8,7 +8,7 @@ from tests.world import examples
 from tests.world.examples import example_config
 from wdrip.errors import InvalidInput
 from wdrip.models.base.files.source import Source
-from wdrip.models.base.parsing import read_with_warnings
+from wdrip.models.base.parsing import read_with_mistakes
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.planning.create.availability import (
     require_image,
@@ -134,13 +134,13 @@ def test_an_unknown_instance_type_is_refused(zones: list[Zone], remedy: str) -> 
 def read_with_etcd_disk(category: str):
     text = examples.CONFIG.format(name="c1", region="cn-hangzhou")
     text = text.replace("iaas:\n", f"iaas:\n  etcdDisk: {{size: 60G, type: {category}}}\n")
-    return read_with_warnings(ClusterConfig, Source.of_text(text, "config.yaml"))
+    return read_with_mistakes(ClusterConfig, Source.of_text(text, "config.yaml"))
 
 
-def test_retired_disk_type_is_read_with_a_warning() -> None:
-    config, (warning,) = read_with_etcd_disk("ephemeral_ssd")
+def test_retired_disk_type_is_a_mistake() -> None:
+    config, (mistake,) = read_with_etcd_disk("ephemeral_ssd")
     assert config.iaas.etcd_disk.type == "ephemeral_ssd"
-    assert str(warning).startswith("iaas.etcdDisk.type: ECS does not offer new disks of the category")
+    assert mistake.problem.startswith("ECS does not offer new disks of the category")
     assert read_with_etcd_disk("cloud_ssd")[1] == ()
 
 

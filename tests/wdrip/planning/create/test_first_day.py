@@ -56,6 +56,8 @@ def test_clusters_in_a_quota_are_those_of_the_sizing_page(policy, commands, clus
     [
         ("1.20.4-aliyun.1", [], "1.20.2"),
         ("1.20.4-aliyun.1", ["1.20.15"], None),
+        ("1.20.4-aliyun.1", ["1.20.2"], None),
+        ("1.20.15", ["1.20.2"], "1.20.15"),
         ("v1.37.3", ["1.37.1", "1.20.2"], "1.37.3"),
         ("1.37.3", ["1.37.3"], None),
     ],

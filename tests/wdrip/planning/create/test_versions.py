@@ -80,7 +80,8 @@ def test_exact_match_is_chosen_if_available(policy: str) -> None:
 @pytest.mark.parametrize(
     ("there", "chosen"),
     [
-        (["1.20.2", "1.20.9"], "1.20.2"),
+        (["1.20.2"], "1.20.2"),
+        (["1.20.2", "1.20.9"], "1.20.9"),
         (["1.20.2", "1.20.6"], "1.20.6"),
         (["1.20.0", "1.20.5"], "1.20.5"),
         (["1.20.4", "1.20.5"], "1.20.4"),
@@ -88,7 +89,7 @@ def test_exact_match_is_chosen_if_available(policy: str) -> None:
         (["1.19.4", "1.20.15", "1.21.4"], "1.20.15"),
     ],
 )
-def test_nearest_patch_level_is_chosen_and_a_tie_goes_up(there: list[str], chosen: str) -> None:
+def test_older_patch_replaces_1_20_4_only_if_there_is_no_newer_one(there: list[str], chosen: str) -> None:
     for order in permutations(there):
         choice = choose_package(config("1.20.4-aliyun.1"), [package(item) for item in order], "nearest")
         assert choice.package.versions.kubernetes == chosen
@@ -168,9 +169,18 @@ def test_packages_of_another_architecture_do_not_count() -> None:
 
 
 @given(patches=st.lists(st.integers(0, 30), min_size=1, unique=True), asked=st.integers(0, 30))
-def test_no_other_package_is_nearer(patches: list[int], asked: int) -> None:
-    choice = choose_package(
-        config(f"1.20.{asked}"), [package(f"1.20.{patch}") for patch in patches], "nearest"
-    )
-    chosen = int(choice.package.versions.kubernetes.rpartition(".")[2])
-    assert abs(chosen - asked) == min(abs(patch - asked) for patch in patches)
+def test_the_next_patch_release_is_chosen_and_never_an_older_one(patches: list[int], asked: int) -> None:
+    wanted, packages = config(f"1.37.{asked}"), [package(f"1.37.{patch}") for patch in patches]
+    if newer := [patch for patch in patches if patch >= asked]:
+        assert choose_package(wanted, packages, "nearest").package.versions.kubernetes == f"1.37.{min(newer)}"
+    else:
+        with pytest.raises(InvalidInput, match=f"--kubernetes 1.37.{asked} --upload"):
+            choose_package(wanted, packages, "nearest")
+
+
+@pytest.mark.parametrize(
+    ("asked", "there"), [("1.37.3", "1.37.0"), ("1.20.15", "1.20.2"), ("1.20.4", "1.20.1")]
+)
+def test_older_patch_release_is_rejected(asked: str, there: str) -> None:
+    with pytest.raises(InvalidInput, match=f"{asked} or a newer patch release; available: {there}"):
+        choose_package(config(asked), [package(there)], "nearest")

@@ -6,7 +6,6 @@ from zoneinfo import ZoneInfo, available_timezones
 import pytest
 from temporalio.worker.workflow_sandbox import RestrictedWorkflowAccessError
 
-from tests.wdrip.models.files.samples import warnings_of
 from tests.wdrip.planning.masters.certificates import certificates_expiring_in
 from tests.world.planes import config
 from tests.world.planned import PlannedCluster
@@ -98,13 +97,6 @@ def test_window_is_stored_in_its_usual_spelling(field, written, stored):
 def test_duration_may_have_any_unit(written, hours):
     window = read_document(MaintenanceWindow, {"schedule": "0 2 * * 6", "duration": written})
     assert window.length == timedelta(hours=hours)
-
-
-def test_zone_whose_sign_is_reversed_gets_a_warning():
-    text = "schedule: 0 2 * * 6\ntimeZone: "
-    (warning,) = warnings_of(MaintenanceWindow, text + "Etc/GMT+8")
-    assert "timeZone: is UTC-8" in str(warning)
-    assert not warnings_of(MaintenanceWindow, text + "Etc/GMT-8")
 
 
 def test_every_iana_name_is_accepted_and_keeps_its_offsets():

@@ -7,6 +7,7 @@ Cause = tuple[str, str]
 """A problem such as `has a full-width colon`, and its remedy."""
 
 OR_QUOTE = ", or put the text in straight quotes if this is intended"
+OR_TAG = ", or write `!!str` before the value if this is intended"
 
 _NAMES = {
     "：": ("a full-width colon", ":"),

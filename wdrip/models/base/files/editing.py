@@ -13,6 +13,7 @@ import yaml
 
 from wdrip.errors import InvalidInput
 from wdrip.models.base.escaping import escape_controls, escape_json_controls
+from wdrip.models.base.files.characters import find_shell_variable, find_variable
 from wdrip.models.base.files.source import Source
 from wdrip.models.base.files.tree import LIST, MAPPING, SCALAR, Node, NodeError, parse_document
 
@@ -36,10 +37,12 @@ class _Dumper(yaml.SafeDumper):
 def _represent_text(dumper: yaml.SafeDumper, text: str) -> yaml.ScalarNode:
     """Represent a string in YAML: as a `|` block if it has several lines, in quotes if it is ambiguous."""
     is_ambiguous = _NEEDS_QUOTES.fullmatch(text) and not _ADDRESS_OR_VERSION.fullmatch(text)
+    # Without quotes, wdrip would reject the text as a variable that was not expanded.
+    has_variable = find_variable(text) or find_shell_variable(text)
     style = None
     if _LINES.fullmatch(text):
         style = "|"
-    elif is_ambiguous or not text.isascii() or not text.isprintable():
+    elif is_ambiguous or has_variable or not text.isascii() or not text.isprintable():
         style = '"'
     return dumper.represent_scalar("tag:yaml.org,2002:str", text, style)
 

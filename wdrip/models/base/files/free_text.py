@@ -1,8 +1,9 @@
-"""Finds probable mistakes in a script or a file's content. No message quotes the text."""
+"""Finds mistakes in a script or a file's content. No message quotes the text."""
 
 import re
 
-from wdrip.models.base.files.characters import Cause, find_typing_error, hide_secret
+from wdrip.models.base.files.characters import OR_TAG, Cause, find_typing_error, hide_secret
+from wdrip.models.base.files.shapes import FreeText
 from wdrip.models.base.files.tree import Node
 
 _QUOTE = "put the value in quotes, or below `|`"
@@ -22,16 +23,16 @@ _SHELL_LITERAL = re.compile(
 """The parts of a script that may have any character: escapes, quoted text, comments and here-documents."""
 
 
-def find_free_text_mistake(node: Node, source: str, *, is_script: bool) -> Cause | None:
+def find_free_text_mistake(node: Node, source: str, kind: FreeText) -> Cause | None:
     """Return the most likely mistake in a scalar. `source` is the text of the whole YAML file."""
-    written = _ANCHOR_AND_TAG.sub("", source[node.start : node.end])
+    written, is_script = _ANCHOR_AND_TAG.sub("", source[node.start : node.end]), kind.is_script
     if written.startswith(">") and _is_folded_by_mistake(node, written, is_script=is_script):
-        return _JOINED, "write `|` in place of `>`"
-    if cause := _find_joined_lines(written) or _find_lost_text(node, source, is_script=is_script):
+        return _JOINED, "write `|` in place of `>`, or `!!str >` if this is intended"
+    if cause := _find_joined_lines(written, is_script=is_script) or _find_lost_text(node, source, kind):
         return cause
     if _CLOUD_INIT_VARIABLE.search(node.text):
         problem = "has a cloud-init template variable (`{{ … }}`), which wdrip does not expand"
-        return problem, "write its value, or let a command look it up, as in `$(hostname)`"
+        return problem, f"let a command look it up, as in `$(hostname)`{OR_TAG}"
     parts = [node.text] if node.plain else []
     if is_script and (node.plain or written.startswith(("|", ">"))):
         # Check each word by itself, so that a Chinese argument does not excuse a full-width `|`.
@@ -60,15 +61,20 @@ def _count_lines(text: str) -> int:
     return sum(bool(line.strip()) for line in text.split("\n"))
 
 
-def _find_joined_lines(written: str) -> Cause | None:
+def _find_joined_lines(written: str, *, is_script: bool) -> Cause | None:
     """Find line breaks that YAML replaces with spaces, unless the way they are written asks for that."""
     has_escaped_breaks = written.startswith('"') and re.search(r"\\[n\n]", written)
-    if written.startswith(("|", ">")) or has_escaped_breaks or not _ADJACENT_LINES.search(written):
+    if written.startswith(("|", ">")) or has_escaped_breaks:
+        return None
+    if is_script and not re.search(r"\\\n|#", written):
+        # After a backslash or a comment, the shell needs the line break even next to an operator.
+        written = _CONTINUATION.sub(" ", written)
+    if not _ADJACENT_LINES.search(written):
         return None
     return _JOINED, "put them below `|`, or below `>-` if this is intended"
 
 
-def _find_lost_text(node: Node, source: str, *, is_script: bool) -> Cause | None:
+def _find_lost_text(node: Node, source: str, kind: FreeText) -> Cause | None:
     """Find a part of the value that YAML reads as a tag or a comment."""
     if node.tag == "!":
         return "begins with `!`, which YAML removes", _QUOTE
@@ -77,8 +83,11 @@ def _find_lost_text(node: Node, source: str, *, is_script: bool) -> Cause | None
     if _SHEBANG_ABOVE.search(source, max(node.start - 200, 0), node.start):
         return "loses its `#!` line, which YAML reads as a comment", "put all lines below `|`"
     if comment := _COMMENT.match(source, node.end):
-        is_inside_quotes = re.search("['\"]", _SHELL_LITERAL.sub("", node.text))
+        # An apostrophe inside a word of a file, as in `don't`, opens no quotes.
+        quote = "['\"]" if kind.is_script else r"\"|(?<!\w)'"
+        is_inside_quotes = re.search(quote, _SHELL_LITERAL.sub("", node.text))
         # Outside quotes, the shell would read it as a comment too.
-        if is_inside_quotes or (comment["tight"] and not is_script):
-            return "is cut off at ` #`, where YAML begins a comment", _QUOTE
+        if is_inside_quotes or (comment["tight"] and not kind.is_script and not kind.is_one_word):
+            remedy = _QUOTE if is_inside_quotes else f"{_QUOTE}; to begin a comment, put a space after `#`"
+            return "is cut off at ` #`, where YAML begins a comment", remedy
     return None

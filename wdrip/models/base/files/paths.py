@@ -45,7 +45,7 @@ def expand_path(field: str, text: str, folder: Path, environment: Mapping[str, s
             )
         return environment[name]
 
-    # No path can have a NUL. The other mistakes only get a warning, because such a file may exist.
+    # No path can have a NUL. The other mistakes are left to the caller, because such a file may exist.
     if "\0" in text and (cause := find_path_mistake(text)):
         raise InvalidInput(field, *cause)
     return folder / expand_home(_VARIABLE.sub(expand, text), environment)
@@ -60,13 +60,6 @@ def find_path_mistake(path: str) -> Cause | None:
         problem = "is a Windows path, but backslashes, drives and %VARIABLE% have no meaning on this system"
         return problem, "write it with `/`, and `~/` for the home directory"
     return describe_character("～") if re.search("(?:^|/)～/", path) else None
-
-
-def find_unset_variable(path: str) -> Cause | None:
-    """Find a variable that is left in a path that could not be expanded."""
-    if not _VARIABLE.search(path):
-        return None
-    return "has a variable that is not set", "set it, or write the path"
 
 
 def exists(path: Path) -> bool:

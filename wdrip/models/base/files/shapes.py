@@ -26,14 +26,16 @@ class Ascii:
 
 @dataclass(frozen=True)
 class Verbatim:
-    """Turns off the warnings about `${VAR}` and unusual characters, for a field and everything below it."""
+    """Turns off the checks for `${VAR}` and unusual characters, for a field and everything below it."""
 
 
 @dataclass(frozen=True)
 class FreeText:
-    """Marks text that gets a warning if YAML joins its lines or drops a part of it."""
+    """Marks text that is rejected if YAML joins its lines or drops a part of it."""
 
     is_script: bool = False
+    is_one_word: bool = False
+    """True if a `#` after a space always begins a comment, as after a path."""
     unless_key: str | None = None
     """A key of the same mapping that turns the value's checks off."""
 
@@ -47,7 +49,7 @@ class OverriddenBy:
 
 @dataclass(frozen=True)
 class UniqueBy:
-    """Marks a list whose items should differ in `key`. Only the first of several duplicates is used."""
+    """Marks a list whose items must differ in `key`, unless they are identical."""
 
     key: str
 
@@ -61,11 +63,11 @@ class Spelling:
 
 @dataclass(frozen=True)
 class Suspicious:
-    """Marks a value that gets a warning if `find` returns a probable mistake."""
+    """Marks a value that is rejected if `find` returns a mistake."""
 
     find: Callable[[str], Cause | None]
-    unusable: bool = False
-    """True if the mistake makes every use of the value fail."""
+    finds_placeholder: bool = False
+    """True if `find` recognizes a sample's `{replace-with-…}`, which YAML reads as a mapping."""
 
 
 @dataclass(frozen=True)

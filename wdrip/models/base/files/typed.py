@@ -4,7 +4,7 @@ import math
 import re
 from collections.abc import Collection
 from dataclasses import dataclass, field, replace
-from datetime import UTC, date, datetime
+from datetime import date, datetime
 from pathlib import PurePath
 from types import NoneType
 from typing import Any
@@ -14,7 +14,7 @@ from pydantic_core import PydanticCustomError
 
 from wdrip.errors import InvalidInput
 from wdrip.models.base.files import characters
-from wdrip.models.base.files.characters import find_lookalike
+from wdrip.models.base.files.characters import OR_QUOTE, OR_TAG, find_lookalike
 from wdrip.models.base.files.free_text import find_free_text_mistake
 from wdrip.models.base.files.kubectl import decode_binary
 from wdrip.models.base.files.shapes import (
@@ -39,9 +39,11 @@ from wdrip.models.base.files.tree import (
     NodeError,
     parse_document,
 )
-from wdrip.models.base.times import RANGE_PROBLEM, is_likely_range, parse_time
+from wdrip.models.base.times import RANGE_PROBLEM, is_likely_range, lacks_zone, parse_time
 
 Location = tuple[int | str, ...]
+
+DUPLICATE = "is the same in two different entries"
 
 BOOLEANS = {
     spell(word): value
@@ -64,7 +66,10 @@ _ANY = Shape(())
 _ANCHOR = re.compile(r"&([\w-]+)")
 _TIGHT_COMMENT = re.compile(r"[ \t]+#[!-~]")
 _HASH_AND_TEXT = re.compile(r"[ \t]+#\S")
-_READ_AS_COMMENT = ("begins with `#`, so YAML reads it as a comment", "put the value in quotes")
+_READ_AS_COMMENT = (
+    "begins with `#`, so YAML reads it as a comment",
+    "put the value in quotes; to begin a comment, put a space after `#`",
+)
 
 
 @dataclass(frozen=True)
@@ -75,8 +80,6 @@ class FieldProblem:
     problem: str
     remedy: str
     line: int | None = None
-    unusable: bool = False
-    """For a warning: True if the mistake makes every use of the value fail."""
 
 
 @dataclass
@@ -88,8 +91,8 @@ class TypedReader:
     text: str = field(default="", repr=False)
     """The file's text, to find the anchors and comments that nodes do not keep."""
     problems: list[FieldProblem] = field(default_factory=list)
-    warnings: list[FieldProblem] = field(default_factory=list)
-    """Probable mistakes that do not reject the file. They never quote a secret."""
+    mistakes: list[FieldProblem] = field(default_factory=list)
+    """Values that a model may accept, but that cannot do what was meant. They never quote a secret."""
 
     def read(self, node: Node, shape: Shape = _ANY, at: Location = (), *, verbatim: bool = False) -> Any:
         """Return the node as the input of a model. Raises NodeError."""
@@ -113,13 +116,15 @@ class TypedReader:
         return self._read_value(node, shape, at, verbatim)
 
     def _read_value(self, node: Node, shape: Shape, at: Location, verbatim: bool) -> Any:
-        """Convert a scalar to the field's type, and record its problems and warnings."""
-        if shape.allows(SecretStr) and (cause := self._find_unquoted_secret(node)):
-            self.warnings.append(FieldProblem(at, *cause, node.line))
+        """Convert a scalar to the field's type, and record its problems and mistakes."""
+        # No access key or token begins with `&` or `#`, but a password can.
+        is_password = shape.allows(SecretStr) and shape.marker(Ascii) is None
+        if is_password and (cause := self._find_unquoted_secret(node)):
+            self.mistakes.append(FieldProblem(at, *cause, node.line))
         if node.is_null:
             needs_text = shape.allows(str) and not shape.allows(NoneType)
             if needs_text and not node.text and _HASH_AND_TEXT.match(self.text, node.end):
-                self.warnings.append(FieldProblem(at, *_READ_AS_COMMENT, node.line))
+                self.mistakes.append(FieldProblem(at, *_READ_AS_COMMENT, node.line))
             return _empty_value(shape)
         overridden = shape.marker(OverriddenBy)
         if overridden is not None and any(name in self.variables for name in overridden.variables):
@@ -128,29 +133,28 @@ class TypedReader:
         if not verbatim and (found := re.search("[\0\ud800-\udfff]", node.text)):
             self.problems.append(FieldProblem(at, *characters.describe_character(found[0])))
             return node.text
-        cause, unusable = _check_text(node, shape, verbatim)
-        if cause is None and (free_text := shape.marker(FreeText)):
-            cause = find_free_text_mistake(node, self.text, is_script=free_text.is_script)
-        if cause is not None:
+        if cause := self._find_mistake(node, shape, verbatim):
             cause = characters.hide_secret(cause) if shape.allows(SecretStr) else cause
-            self.warnings.append(FieldProblem(at, *cause, node.line, unusable))
+            self.mistakes.append(FieldProblem(at, *cause, node.line))
         try:
-            if shape.allows(date, AwareDatetime):
-                time, cause = _read_time(node.text)
-                if cause is not None:
-                    self.warnings.append(FieldProblem(at, *cause, node.line))
-                return time
-            return _read_scalar(node, shape)
+            return _read_time(node.text) if shape.allows(date, AwareDatetime) else _read_scalar(node, shape)
         except PydanticCustomError as error:
             context = error.context or {}
             self.problems.append(FieldProblem(at, context["problem"], context["remedy"]))
             return node.text
 
+    def _find_mistake(self, node: Node, shape: Shape, verbatim: bool) -> characters.Cause | None:
+        """Return the most likely mistake in a scalar. The tag `!!str` says that it is meant as written."""
+        if node.tag == f"{TAG_PREFIX}str":
+            return characters.find_non_ascii(node.text) if shape.marker(Ascii) else None
+        cause, free_text = _check_text(node, shape, verbatim), shape.marker(FreeText)
+        return cause or (find_free_text_mistake(node, self.text, free_text) if free_text else None)
+
     def _find_unquoted_secret(self, node: Node) -> characters.Cause | None:
         """Detect an unquoted password that begins with `&` or `#`, which YAML does not read as a value."""
         anchor = _ANCHOR.match(self.text, node.start, node.end)
         if anchor and node.plain and f"*{anchor[1]}" not in self.text:
-            return "begins with `&`, so YAML reads it as an anchor", "put the value in quotes"
+            return "begins with `&`, so YAML reads it as an anchor", "quote it, or remove the unused anchor"
         if node.start == node.end and _TIGHT_COMMENT.match(self.text, node.end):
             return _READ_AS_COMMENT
         return None
@@ -162,7 +166,7 @@ class TypedReader:
             # Look for typos only where users choose the keys, i.e. where the model defines none.
             check_typos = not verbatim and not shape.keys
             if check_typos and key.plain and (cause := characters.find_typing_error(name)):
-                self.warnings.append(FieldProblem((*at, name), *cause, key.line))
+                self.mistakes.append(FieldProblem((*at, name), *cause, key.line))
             below = shape.below(name)
             if (free_text := below.marker(FreeText)) and free_text.unless_key in entries:
                 below = replace(below, markers=())
@@ -189,13 +193,13 @@ class TypedReader:
         return merged | explicit
 
     def _check_separators(self, node: Node, at: Location) -> None:
-        """Warn about Chinese commas in the unquoted items of a `[…]` list."""
+        """Record Chinese commas in the unquoted items of a `[…]` list."""
         for index, child in enumerate(node.children):
             if child.plain and (cause := characters.find_separator(child.text)):
-                self.warnings.append(FieldProblem((*at, index), *cause, child.line))
+                self.mistakes.append(FieldProblem((*at, index), *cause, child.line))
 
     def _check_unique(self, node: Node, items: list[Any], key: str, at: Location) -> None:
-        """Warn if two different items of a list have the same value for `key`."""
+        """Record a mistake if two different items of a list have the same value for `key`."""
         first_index_by_name: dict[str, int] = {}
         for index, item in enumerate(items):
             name = item.get(key) if isinstance(item, dict) else None
@@ -206,8 +210,8 @@ class TypedReader:
                 _, first_line = find_node(node, (first_index, key))
                 _, this_line = find_node(node, (index, key))
                 lines = f"{first_line + 1} and {this_line + 1}"
-                problem = f"is the {key} of two entries, in lines {lines}, and the first is used"
-                self.warnings.append(
+                problem = f"{DUPLICATE}, in lines {lines}"
+                self.mistakes.append(
                     FieldProblem((*at, index, key), problem, "rename or remove one of the two")
                 )
 
@@ -233,42 +237,33 @@ def _resolve_tag(node: Node) -> Node:
 def _is_placeholder(node: Node, shape: Shape) -> bool:
     """True for a sample's `{replace-with-…}` without quotes, which YAML reads as a mapping."""
     check = shape.marker(Suspicious)
-    if node.kind is not MAPPING or len(node.children) != 2 or check is None or not check.unusable:
+    if node.kind is not MAPPING or len(node.children) != 2 or check is None or not check.finds_placeholder:
         return False
     return check.find(f"{{{node.children[0].text}}}") is not None
 
 
-def _check_text(node: Node, shape: Shape, verbatim: bool) -> tuple[characters.Cause | None, bool]:
-    """Return the most likely mistake in a value (or None), and whether it makes the value unusable.
+def _check_text(node: Node, shape: Shape, verbatim: bool) -> characters.Cause | None:
+    """Return the most likely mistake in a value.
 
     Unexpanded variables and wrong characters take priority over the field's own check. With `verbatim`, only
     the field's own check applies.
     """
     text, field_check = node.text, shape.marker(Suspicious)
     field_mistake = field_check.find(text) if field_check else None
-    field_result = field_mistake, field_check is not None and field_check.unusable
     if verbatim:
-        return field_result
-    is_unquoted, must_be_ascii = node.plain, shape.marker(Ascii) is not None
-    # A quoted `${VAR}` is literal, unless it is the whole value, as in an unrendered template.
-    if (is_unquoted or characters.is_variable(text)) and (variable := characters.find_variable(text)):
-        return variable, must_be_ascii
-    if must_be_ascii and (non_ascii := characters.find_non_ascii(text)):
+        return field_mistake
+    variable = characters.find_variable(text) or characters.find_shell_variable(text)
+    if shape.marker(Ascii):
         # For a word in Chinese, `is not a region id` helps more than the code of its first character.
-        if field_mistake and characters.is_other_script(text):
-            return field_mistake, True
-        return non_ascii, True
-    if (is_unquoted or must_be_ascii) and (possible_mistake := _find_variable_or_typo(text)):
-        return possible_mistake, False
-    return field_result
-
-
-def _find_variable_or_typo(text: str) -> characters.Cause | None:
-    return (
-        characters.find_variable(text)
-        or characters.find_shell_variable(text)
-        or characters.find_typing_error(text)
-    )
+        word = field_mistake if characters.is_other_script(text) else None
+        # A quoted `${VAR}` is literal, unless it is the whole value, as in an unrendered template.
+        is_literal = not node.plain and characters.find_variable(text) and not characters.is_variable(text)
+        return (None if is_literal else variable) or word or characters.find_non_ascii(text) or field_mistake
+    if variable and characters.is_variable(text):
+        return variable[0], variable[1] + OR_TAG
+    if variable and node.plain:
+        return variable[0], variable[1] + OR_QUOTE
+    return (characters.find_typing_error(text) if node.plain else None) or field_mistake
 
 
 def find_node(root: Node, location: Location) -> tuple[Node | None, int]:
@@ -311,27 +306,26 @@ def _read_unquoted(text: str, shape: Shape) -> str | bool | int | float:
     return float(text) if is_float and math.isfinite(float(text)) else text
 
 
-def _read_time(text: str) -> tuple[datetime, characters.Cause | None]:
-    """Parse a time that has a time zone, with a warning if it is ambiguous. Raises PydanticCustomError."""
+def _read_time(text: str) -> datetime:
+    """Parse a time that has a time zone. Raises PydanticCustomError."""
     remedy = "write one such as 2026-12-21T08:00:00Z"
-
-    def warn(problem: str, time: datetime) -> characters.Cause:
-        return f"{problem}, and is read as {time.astimezone(UTC):%Y-%m-%dT%H:%M:%SZ}", remedy
-
     try:
-        if (time := parse_time(text)).tzinfo is not None:
-            return time, warn(RANGE_PROBLEM, time) if is_likely_range(text, time) else None
-        problem = "lacks the time zone"
+        if lacks_zone(text, time := parse_time(text)):
+            problem = "lacks the time zone"
+        elif is_likely_range(text, time):
+            problem, remedy = RANGE_PROBLEM, f"{remedy}, or {time.isoformat()} if it ends in its time zone"
+        else:
+            return time
     except ValueError as error:
         problem = str(error)
     context = {"problem": problem, "remedy": remedy}
     raise PydanticCustomError("time", "{problem}; {remedy}", context)
 
 
-def apply_assignment(model: type[BaseModel], document: dict[str, Any], assignment: str) -> list[str]:
+def apply_assignment(model: type[BaseModel], document: dict[str, Any], assignment: str) -> None:
     """Apply one `--set KEY=VALUE` to `document`, the input of `model`. The value `null` removes the key.
 
-    Returns the warnings about the value. Raises InvalidInput.
+    Raises InvalidInput.
     """
     key, equals, text = (part.strip(" \t\r\n") for part in assignment.partition("="))
     *parents, last = key.split(".")
@@ -350,18 +344,16 @@ def apply_assignment(model: type[BaseModel], document: dict[str, Any], assignmen
         # Probably an unset variable of the shell.
         raise InvalidInput(key, "has no value", f"write one, or `--set {key}=null` for the default")
     if text not in NULLS:
-        section[last], warnings = _read_assigned_value(key, text, shape.below(last))
-        return warnings
-    if last in section or last in shape.keys:
+        section[last] = _read_assigned_value(key, text, shape.below(last))
+    elif last in section or last in shape.keys:
         section.pop(last, None)
     else:
         # Keep the unknown key, so that the model rejects it.
         section[last] = None
-    return []
 
 
-def _read_assigned_value(key: str, text: str, shape: Shape) -> tuple[Any, list[str]]:
-    """Return the value of `--set KEY=TEXT` and its warnings. Raises InvalidInput."""
+def _read_assigned_value(key: str, text: str, shape: Shape) -> Any:
+    """Return the value of `--set KEY=TEXT`. Raises InvalidInput."""
     source, reader = Source.of_text(text, key), TypedReader()
     try:
         node = parse_document(source)
@@ -373,9 +365,6 @@ def _read_assigned_value(key: str, text: str, shape: Shape) -> tuple[Any, list[s
         value = reader.read(node, shape)
     except NodeError as error:
         raise InvalidInput(key, error.problem, error.remedy) from None
-    # In a field that accepts no string, a warning explains why the value is invalid, so it is an error.
-    is_other_type = not shape.allows(str) and not shape.is_mapping
-    serious = [warning for warning in reader.warnings if warning.unusable or is_other_type]
-    if problems := serious + reader.problems:
+    if problems := reader.mistakes + reader.problems:
         raise InvalidInput(key, problems[0].problem, problems[0].remedy)
-    return value, [f"{key}: {warning.problem}; {warning.remedy}" for warning in reader.warnings]
+    return value

@@ -1,11 +1,16 @@
-"""A value that is probably a mistake is read as written, with a warning that never quotes a secret."""
+"""A value that wdrip knows to be a mistake is rejected, with a message that never quotes a secret."""
 
-import json
+import re
+from datetime import datetime, timedelta
+from functools import partial
+from itertools import product
+from zoneinfo import ZoneInfo
 
 import pytest
 
-from starters import config as config_command
+from starters.client.cluster_file import read_cluster_file
 from starters.client.settings import apply_policy_changes
+from starters.view.config import format_config
 from tests.wdrip.models.files.samples import (
     AUDIT,
     CLUSTER,
@@ -15,10 +20,11 @@ from tests.wdrip.models.files.samples import (
     edited,
     in_kubernetes,
     load_access,
+    mistakes_of,
     refusal,
-    warnings_of,
 )
 from tests.world.examples import ACCESS
+from wdrip.clients.temporal.connection import connect_settings
 from wdrip.errors import InvalidInput
 from wdrip.models.config.audit_policy import AuditPolicy
 from wdrip.models.config.backup_policy import BackupPolicy
@@ -47,7 +53,7 @@ def with_copy(region):
     return f"{CLUSTER}backup: {{copyTo: {{bucket: spare, region: {region}}}}}"
 
 
-def test_ordinary_files_have_no_warning():
+def test_ordinary_files_are_accepted():
     for text in (
         CLUSTER,
         with_registry("docker.io", "http://10.0.0.255:5000"),
@@ -55,13 +61,13 @@ def test_ordinary_files_have_no_warning():
         with_copy("ap-southeast-1"),
         with_copy("cn-shanghai-finance-1"),
     ):
-        assert warnings_of(ClusterConfig, text) == []
+        assert mistakes_of(ClusterConfig, text) == []
     for text in (
         f"{MAIL}    secret: # none yet",
         f"{MAIL}    secret: &own a\n    user: *own",
         f"{HOOK}https://a.example/告警?a=1&b=2 # 值班群",
     ):
-        assert warnings_of(ConfigFile, text) == []
+        assert mistakes_of(ConfigFile, text) == []
 
 
 @pytest.mark.parametrize(
@@ -88,9 +94,9 @@ def test_ordinary_files_have_no_warning():
     ids=lambda value: "" if "\n" in value else value,
 )
 def test_value_that_cannot_do_what_was_meant_is_named(text, field, cause):
-    (warning,) = warnings_of(ClusterConfig, text)
-    assert warning.startswith(f"{field}: ")
-    assert cause in warning
+    (error,) = mistakes_of(ClusterConfig, text)
+    assert error.startswith(f"{field}: ")
+    assert cause in error
 
 
 @pytest.mark.parametrize(
@@ -105,48 +111,48 @@ def test_value_that_cannot_do_what_was_meant_is_named(text, field, cause):
         ("$NAME", "shell variable"),
     ],
 )
-def test_argument_is_read_as_written_and_quotes_end_the_warning(written, cause):
+def test_argument_is_rejected_unless_it_is_in_quotes(written, cause):
     plain, quoted = (
         in_kubernetes(f"apiServer:\n  extraArgs:\n    a: {text}") for text in (written, f'"{written}"')
     )
-    assert cluster(plain) == cluster(quoted)
-    assert cluster(plain).kubernetes.api_server.extra_args == {"a": written}
-    (warning,) = warnings_of(ClusterConfig, plain)
-    assert cause in warning
-    assert warning.endswith(f"(file.yaml, line {plain.splitlines().index(f'      a: {written}') + 1})")
-    assert warnings_of(ClusterConfig, quoted) == []
+    assert cluster(format_config(cluster(quoted))) == cluster(quoted).without_token()
+    assert cluster(quoted).kubernetes.api_server.extra_args == {"a": written}
+    (error,) = mistakes_of(ClusterConfig, plain)
+    assert cause in error
+    assert error.endswith(f"(file.yaml, line {plain.splitlines().index(f'      a: {written}') + 1})")
+    assert mistakes_of(ClusterConfig, quoted) == []
 
 
 def test_full_width_comma_between_brackets_is_named():
     for joined in ("verbs: [get，list]", "users: [张三，李四]"):
-        (warning,) = warnings_of(AuditPolicy, edited(AUDIT, "verbs: [get, list]", joined))
-        assert "[0]: has a full-width comma" in warning
+        (error,) = mistakes_of(AuditPolicy, edited(AUDIT, "verbs: [get, list]", joined))
+        assert "[0]: has a full-width comma" in error
     for meant in ('users: ["张三，李四"]', "users:\n  - 张三，李四"):
         text = edited(AUDIT, "verbs: [get, list]", meant)
-        assert (audit(text).rules[0].users, warnings_of(AuditPolicy, text)) == (["张三，李四"], [])
+        assert (audit(text).rules[0].users, mistakes_of(AuditPolicy, text)) == (["张三，李四"], [])
 
 
 @pytest.mark.parametrize(
-    ("written", "read", "cause"),
+    ("written", "cause"),
     [
-        ("&Zq9x", None, "begins with `&`"),
-        ("&Zq9x rest", "rest", "begins with `&`"),
-        ("#Zq9x", None, "begins with `#`"),
-        ("$Zq9x", "$Zq9x", "shell variable"),
-        ("a${Zq9x}c", "a${Zq9x}c", "an unexpanded variable;"),
-        ("Zq9xＱ", "Zq9xＱ", "a full-width character;"),
+        ("&Zq9x", "begins with `&`"),
+        ("&Zq9x rest", "begins with `&`"),
+        ("#Zq9x", "begins with `#`"),
+        ("$Zq9x", "shell variable"),
+        ("a${Zq9x}c", "an unexpanded variable;"),
+        ("Zq9xＱ", "a full-width character;"),
     ],
 )
-def test_password_that_is_not_read_as_it_looks_is_named_but_not_quoted(written, read, cause):
+def test_password_that_is_not_read_as_it_looks_is_named_but_not_quoted(written, cause):
     def password(text):
         secret = access(text).notifications.receivers[0].secret
         return secret and secret.get_secret_value()
 
     plain, quoted = (f"# 告警\n{MAIL}    secret: {text}\n" for text in (written, f"'{written}'"))
-    (warning,) = warnings_of(ConfigFile, plain)
-    assert cause in warning
-    assert "Zq9x" not in warning
-    assert (password(plain), password(quoted), warnings_of(ConfigFile, quoted)) == (read, written, [])
+    (error,) = mistakes_of(ConfigFile, plain)
+    assert cause in error
+    assert "Zq9x" not in error
+    assert password(quoted) == written
 
 
 def test_lost_password_is_the_cause_of_the_error_that_it_is_missing():
@@ -175,12 +181,63 @@ def test_lost_password_is_the_cause_of_the_error_that_it_is_missing():
     ],
     ids=lambda value: "" if "\n" in value else value,
 )
-def test_suspicious_setting_does_not_stop_the_provider(tmp_path, text, cause):
-    config = load_access(tmp_path, text)
-    (warning,) = config.warnings()
-    assert cause in warning
-    assert "Zq9x" not in warning
-    assert config.provider().bucket == "wdrip-index"
+def test_mistaken_setting_stops_a_command(tmp_path, text, cause):
+    def use(text):
+        config = load_access(tmp_path, text)
+        config.provider()
+        connect_settings(config)
+
+    message = refusal(use, text)
+    assert cause in message
+    assert "Zq9x" not in message
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        edited(ACCESS, "very-secret", "&unused very-secret"),
+        f"{ACCESS}      securityToken: #none\n",
+        edited(ACCESS, "cn-hangzhou", "local") + "      endpoints: {oss: 'http://127.0.0.1:1'}\n",
+    ],
+    ids=["anchor", "comment", "own region"],
+)
+def test_unusual_setting_that_is_read_as_meant_is_accepted(tmp_path, text):
+    provider = load_access(tmp_path, text).provider()
+    assert (provider.access_key_secret.get_secret_value(), provider.security_token) == ("very-secret", None)
+
+
+def test_tag_that_a_message_advises_makes_the_value_accepted(tmp_path):
+    assert "write `!!str` before the value" in refusal(cluster, with_registry("registry-1.docker.io"))
+    assert (
+        cluster(with_registry("!!str registry-1.docker.io"))
+        .runtime.registries[0]
+        .host.endswith("1.docker.io")
+    )
+    assert "write `!!str` before the value" in refusal(access, f"{MAIL}    secret: '${{a}}'")
+    receiver = load_access(tmp_path, f"{MAIL}    secret: !!str '${{a}}'").file.notifications.receivers[0]
+    assert receiver.secret.get_secret_value() == "${a}"
+
+
+@pytest.mark.parametrize("hours", range(1, 12))
+def test_zone_with_the_opposite_sign_is_rejected_with_a_name_for_each_meaning(hours):
+    def window(zone):
+        text = f"{CLUSTER}maintenanceWindows: [{{schedule: 0 2 * * 6, timeZone: {zone}}}]"
+        return cluster(text).maintenance_windows[0]
+
+    advised = re.findall(r"(\S+) for UTC([-+]\d+)", refusal(window, f"Etc/GMT+{hours}"))
+    assert [int(offset) for _, offset in advised] == [hours, -hours]
+    for (zone, offset), month in product(advised, (1, 7)):
+        time = datetime(2027, month, 1, tzinfo=ZoneInfo(window(zone).time_zone))
+        assert time.utcoffset() == timedelta(hours=int(offset))
+
+
+def test_worker_count_above_one_is_rejected_and_names_the_node_pool(tmp_path):
+    def read(count):
+        (tmp_path / "file").write_text(edited(CLUSTER, "workerCount: 1", f"workerCount: {count}"))
+        return read_cluster_file(tmp_path / "file").config.iaas.worker_count
+
+    assert (read(0), read(1)) == (0, 1)
+    assert "`spec.infra.desiredCapacity: 2` in the NodePool" in refusal(read, 2)
 
 
 def test_context_may_have_full_width_characters(tmp_path):
@@ -188,19 +245,18 @@ def test_context_may_have_full_width_characters(tmp_path):
     assert (config.current_context, config.provider().key) == ("dev（1）", "alibaba.dev")
 
 
-def test_first_of_two_entries_of_one_name_is_used(tmp_path):
-    entry = ACCESS.partition("providers:\n")[2]
-    assert load_access(tmp_path, ACCESS + entry).warnings() == []
-    config = load_access(tmp_path, ACCESS + entry.replace("wdrip-index", "another"))
-    assert config.provider().bucket == "wdrip-index"
-    assert config.warnings()[0].startswith("providers[1].name: is the name of two entries, in lines 9 and 17")
+def test_invisible_character_is_the_cause_of_an_unknown_context(tmp_path):
+    config = load_access(tmp_path, edited(ACCESS, "current-context: devEnv", "current-context: devEnv\u3000"))
+    assert refusal(config.provider, None).startswith("current-context: has a full-width space")
 
-    config = load_access(
-        tmp_path,
-        edited(ACCESS, "contexts:\n", "contexts:\n- {name: devEnv, context: {provider-key: first}}\n"),
-    )
-    assert config.current_provider_key == "first"
-    assert "the first is used" in config.warnings()[0]
+
+def test_two_different_entries_of_one_name_are_rejected(tmp_path):
+    entry, load = ACCESS.partition("providers:\n")[2], partial(load_access, tmp_path)
+    assert load(ACCESS + entry).provider().bucket == "wdrip-index"
+    message = refusal(load, ACCESS + entry.replace("wdrip-index", "another"))
+    assert message.startswith("providers[1].name: is the same in two different entries, in lines 9 and 17")
+    contexts = edited(ACCESS, "contexts:\n", "contexts:\n- {name: devEnv, context: {provider-key: first}}\n")
+    assert refusal(load, contexts).startswith("contexts[1].name: is the same")
 
 
 @pytest.mark.parametrize(
@@ -215,52 +271,31 @@ def test_first_of_two_entries_of_one_name_is_used(tmp_path):
         ("$KEYS/a.key", "is not set"),
     ],
 )
-def test_no_key_is_created_at_a_mistaken_path_but_one_that_is_there_is_used(
-    tmp_path, monkeypatch, written, cause
-):
+def test_mistaken_path_of_the_key_is_rejected_unless_a_key_is_there(tmp_path, monkeypatch, written, cause):
     monkeypatch.chdir(tmp_path)
     config = load_access(tmp_path, f"{ACCESS}      encryptionKeyFile: {written}\n")
-    (warning,) = config.warnings()
-    assert cause in warning
-    path = config.provider().encryption_key_file
-    with pytest.raises(InvalidInput, match=cause):
-        generate_key_file(path)
-    assert {found.name for found in tmp_path.rglob("*")} == {"settings", "config"}
+    assert cause in refusal(config.provider, None)
 
+    text = config.file.providers[0].provider.value.encryption_key_file
+    path = (tmp_path if "$" in text else config.path.parent) / text
     path.parent.mkdir(parents=True, exist_ok=True)
     path.touch()
     assert config.provider().encryption_key_file == path
-    assert not generate_key_file(path)
 
 
 def test_key_is_created_in_the_home_of_a_domain_user(tmp_path):
     assert generate_key_file(tmp_path / "ACME\\li" / ".wdrip" / "encryption.key")
 
 
-def test_set_warns_like_a_file(capsys):
-    policy = apply_policy_changes(BackupPolicy(), ["copyTo.bucket=spare", "copyTo.region=oss-cn-shenzhen"])
-    assert policy.copy_to.region == "oss-cn-shenzhen"
-    assert "warning: copyTo.region: is the name of an OSS endpoint" in capsys.readouterr().err
+def test_set_rejects_what_a_file_rejects_but_not_what_the_policy_already_has():
+    with pytest.raises(InvalidInput, match=r"copyTo\.region: is the name of an OSS endpoint"):
+        apply_policy_changes(BackupPolicy(), ["copyTo.bucket=spare", "copyTo.region=oss-cn-shenzhen"])
+    stored = BackupPolicy.model_validate({"copyTo": {"bucket": "spare", "region": "oss-cn-shenzhen"}})
+    assert apply_policy_changes(stored, ["keep=9"]).keep == 9
 
 
-def test_list_of_contexts_shows_the_entries_that_are_used(tmp_path, monkeypatch, capsys):
-    text = edited(
-        ACCESS, "contexts:\n", "contexts:\n- {name: devEnv, context: {provider-key: alibaba.dev}}\n"
-    )
-    text += ACCESS.partition("providers:\n")[2].replace("wdrip-index", "another")
-    monkeypatch.setenv("WDRIP_CONFIG", str(load_access(tmp_path, text).path))
-    assert config_command.main(["use-context", "devEnv"]) == 0
-    assert "warning: providers[1].name" in capsys.readouterr().err
-    assert config_command.main(["get-contexts", "-o", "json"]) == 0
-    items = json.loads(capsys.readouterr().out)["items"]
-    assert [(item["current"], item["bucket"]) for item in items] == [
-        (True, "wdrip-index"),
-        (False, "wdrip-index"),
-    ]
-
-
-def test_port_above_65535_gets_a_warning():
+def test_port_above_65535_is_rejected():
     for text in (with_registry("a.example:65536"), with_registry("docker.io", "http://10.0.0.1:70000/v2")):
-        (warning,) = warnings_of(ClusterConfig, text)
-        assert "has a port above 65535" in warning
-    assert warnings_of(ClusterConfig, with_registry("a.example:65535")) == []
+        (error,) = mistakes_of(ClusterConfig, text)
+        assert "has a port above 65535" in error
+    assert mistakes_of(ClusterConfig, with_registry("a.example:65535")) == []

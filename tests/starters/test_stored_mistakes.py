@@ -1,0 +1,65 @@
+"""`wdrip apply` changes a cluster that an earlier release created with mistakes, but adds no new one."""
+
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from starters import apply
+from tests.activities.recovery.recoveries import secrets_of
+from tests.starters.changes import MODERN, cluster, publish
+from tests.starters.errors import error_line
+from tests.wdrip.models.files.samples import source
+from tests.wdrip.planning.change.clusters import edit
+from wdrip import names
+from wdrip.models.base.parsing import read_with_mistakes
+from wdrip.models.config.cluster import ClusterConfig
+from wdrip.security.encryption import encrypt_object
+from wdrip.store.keys.master_key import ensure_key
+
+__all__ = ["cluster"]
+
+WINDOW = {"schedule": "0 2 * * 6", "timeZone": "Etc/GMT+8"}
+MISTAKES = {
+    "iaas.workerCount": 5,
+    "sans": ["10.0.0.256"],
+    "maintenanceWindows": [WINDOW],
+    "nodeSetup.all": {"preKubeadmCommands": ["echo {{ v1.region }}"]},
+}
+
+
+@pytest.fixture
+def run(user, cluster):
+    """Store `MISTAKES` with the cluster. Return a function that applies its file with other edits."""
+
+    def write(edits):
+        return user.cluster_file(cluster, lambda document: edit(document, MODERN | MISTAKES | edits))
+
+    config, mistakes = read_with_mistakes(ClusterConfig, source(Path(write({})).read_text()))
+    assert len(mistakes) == 3
+    secrets = replace(secrets_of("c1"), setups={"r1-1": config.node_setup.all.reveal()})
+    key = names.secrets_key(cluster)
+    user.bucket.put(key, encrypt_object(secrets.to_bytes(), ensure_key(user.provider, user.bucket), key))
+    node_setup = config.node_setup.with_revisions(lambda *_: "r1-1")
+    stored = config.without_token().model_copy(update={"node_setup": node_setup})
+    user.world.index[cluster] = user.world.index[cluster].model_copy(update={"config": stored})
+    publish(user, cluster)
+    return lambda edits: apply.main(["-f", write(edits), "--yes"])
+
+
+def test_other_fields_are_changed(user, cluster, run):
+    windows = [{"schedule": "0 3 * * 1"}, WINDOW]
+    assert run({"deletionProtection": True, "maintenanceWindows": windows}) == 0
+    config = user.world.index[cluster].config
+    assert (config.deletion_protection, config.sans, config.iaas.worker_count) == (True, ["10.0.0.256"], 5)
+    assert [window.time_zone for window in config.maintenance_windows] == ["UTC", "Etc/GMT+8"]
+
+
+def test_new_mistake_is_rejected(run, capsys):
+    for field, edits in {
+        "iaas.workerCount": {"iaas.workerCount": 6},
+        "sans[1]": {"sans": ["10.0.0.256", "10.0.0.257"]},
+        "nodeSetup.all.preKubeadmCommands[0]": {"nodeSetup.all": {"preKubeadmCommands": ["echo {{ v1.a }}"]}},
+    }.items():
+        assert run(edits) == 2
+        assert error_line(capsys).startswith(f"wdrip: {field}: ")

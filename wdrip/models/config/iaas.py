@@ -55,7 +55,7 @@ class Iaas(StoredDocument):
     worker_count: Annotated[StrictInt, Field(ge=0, le=5000)] = Field(
         default=0,
         alias="workerCount",
-        description="Accepted for compatibility. wdrip creates only the master and the empty node pool "
+        description="0 or 1. With either, wdrip creates only the master and the empty node pool "
         "`default-nodepool`; raise a node pool's desiredCapacity to add workers.",
     )
     image: Annotated[

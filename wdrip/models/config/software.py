@@ -23,7 +23,7 @@ class Kubernetes(StoredDocument):
 
     name: Annotated[str, OneOf(("kubernetes",))] = "kubernetes"
     version: Annotated[str, _version("1.20.4-aliyun.1"), Ascii()] = Field(
-        description="Requested version. The nearest software package of the same minor version provides it, "
+        description="Requested version. A software package of this or the next newer patch provides it, "
         "or only exactly this version where the provider's versionPolicy is `exact`."
     )
     kubeadm_token: SecretStr | None = Field(

@@ -43,6 +43,8 @@ from wdrip.planning.gates.pause import pause_blockers, record_pauses
 from wdrip.planning.healing.lost_nodes import record_lost_nodes
 from wdrip.planning.healing.workers import record_held
 from wdrip.planning.pools.autoscaler.plan import record_scaling
+from wdrip.planning.pools.baseline import record_baselines
+from wdrip.planning.pools.kept import list_kept_warnings
 from wdrip.planning.rotation.dependents import rotation_blockers, update_dependents
 
 Task = PassTask | StepWatchTask
@@ -257,6 +259,7 @@ def _update_memory(previous: Memory, observed: Observed, record: ClusterRecord, 
         # A recovery has not written the requested size to the restored MasterSet yet. Forget the number of
         # masters reached so far, or that size would look like a scale-up.
         memory = memory.model_copy(update={"masters_reached": 0})
+    memory = record_baselines(memory, previous, observed, record, is_recovering=bool(task.unwritten))
     memory = record_pauses(memory, observation, _find_pause(task, record, observation.at))
     memory = record_lost_nodes(ControlPlane(observation, memory, record.config, record))
     memory = record_held(ControlPlane(observation, memory, record.config, record))
@@ -266,7 +269,7 @@ def _update_memory(previous: Memory, observed: Observed, record: ClusterRecord, 
     blockers += (*recovery_blockers(task.addons), *pause_blockers(memory, observation))
     blockers += tuple(cloud_blockers(memory, observation))
     plane = ControlPlane(observation, memory, record.config, record)
-    blockers += tuple(rotation_blockers(plane))
+    blockers += (*rotation_blockers(plane), *list_kept_warnings(plane))
     return memory.model_copy(update={"obstacles": blockers, "dependents": update_dependents(plane)})
 
 

@@ -24,8 +24,8 @@ _EFFECT_CELLS = {
     Effect.PROXY: "a restart of kube-proxy on every Node",
     Effect.ADDONS: "an add-on",
     Effect.MASTERS: "new masters",
-    Effect.MACHINES: "new masters, and new nodes in pools with a strategy",
-    Effect.POOLS: "new nodes in its pools with a strategy",
+    Effect.MACHINES: "new masters and nodes",
+    Effect.POOLS: "new nodes in its pools",
     Effect.UPGRADE: "new masters and nodes",
     Effect.WORKERS: "new nodes",
 }

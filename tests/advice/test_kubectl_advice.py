@@ -242,6 +242,18 @@ def test_a_node_that_a_finalizer_holds_is_removed_as_advised(start):
     )
 
 
+def test_a_pool_that_stays_outdated_is_rolled_as_advised(start):
+    stage = start(1, 2)
+    # wdrip has not seen the pool yet, so it finds the machines outdated.
+    for host in stage.cluster.workers(POOL):
+        host.spec = "0123456789.9876543210"
+    message = await_advice(stage, "kubectl patch nodepool")
+    stage.run(20 * MINUTE)
+    assert not stage.cluster.bought
+    stage.judge.note_edit()
+    assert not follow(stage, message, lambda: not stage.outdated())
+
+
 def test_a_protected_pool_is_deleted_as_advised_except_for_its_data(start):
     stage = start(1, 2, on_workers=1)
     stage.patch_pool({"deletionProtection": True})

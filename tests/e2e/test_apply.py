@@ -85,7 +85,6 @@ class Run:
 def run(stack, tmp_path_factory):
     folder = tmp_path_factory.mktemp(NAME)
     with serving_cluster(stack, folder, NAME) as cluster:
-        cluster.kubectl("patch", "nodepool", POOL, "--type", "merge", "--patch", '{"spec": {"strategy": {}}}')
         for secret in ("older", "changing"):
             cluster.kubectl("create", "secret", "generic", secret, f"--from-literal=password={PASSWORD}")
         run = Run(cluster, SecretsWriter(cluster.kubeconfig), admitted_before=cluster.admits(STRANGER))

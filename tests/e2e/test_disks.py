@@ -77,7 +77,7 @@ def assert_etcd_on_disks(cluster: LiveCluster, count: int) -> None:
 
 def set_data_disks(cluster: LiveCluster, size: str) -> None:
     disks = [DISK | {"containerStorage": True}, DISK | {"mountPath": "/mnt/data", "size": size}]
-    patch = {"spec": {"strategy": {"maxSurge": 1}, "infra": {"desiredCapacity": 1, "dataDisks": disks}}}
+    patch = {"spec": {"infra": {"desiredCapacity": 1, "dataDisks": disks}}}
     cluster.kubectl("patch", "nodepool", POOL, "--type=merge", "-p", json.dumps(patch))
 
 

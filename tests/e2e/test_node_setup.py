@@ -60,7 +60,7 @@ def create(stack: Stack, folder: Path, name: str, setups: str) -> tuple[LiveClus
 def test_every_node_has_the_setup_and_a_failing_one_stops_the_rollout(stack, tmp_path):
     cluster, config = create(stack, tmp_path, NAME, section(601))
     text = config.read_text().removesuffix(section(601))
-    spec = {"setup": "web", "strategy": {"maxSurge": 1}, "infra": {"desiredCapacity": 1}}
+    spec = {"setup": "web", "infra": {"desiredCapacity": 1}}
     cluster.kubectl("patch", "nodepool", POOL, "--type", "merge", "-p", json.dumps({"spec": spec}))
     cluster.await_pool(POOL, 1, JOINED_SECONDS)
     stack.until(lambda: stack.progress(NAME)["settled"] is not None, 120, "the end of the join")

@@ -1,6 +1,6 @@
 """`wdrip apply` replaces the only master and a pool's machine, while a client writes continuously.
 
-The last test reuses that cluster for a machine that must not be replaced.
+The pool has no `strategy`. The last tests edit it, and give it a machine that must not be replaced.
 """
 
 import json
@@ -13,7 +13,7 @@ import pytest
 import yaml
 
 from tests.e2e.database import Database
-from tests.e2e.live_cluster import JOINED_SECONDS, POOL, LiveCluster
+from tests.e2e.live_cluster import JOINED_SECONDS, POOL, LiveCluster, answered
 from tests.e2e.serving import busybox_image, reach_by_name, serving_cluster
 from tests.e2e.stack import Stack
 from tests.e2e.writer import Writer
@@ -47,7 +47,7 @@ def changed(stack: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[
     folder = tmp_path_factory.mktemp(NAME)
     with serving_cluster(stack, folder, NAME) as cluster:
         (master,), (worker,) = cluster.masters(), cluster.machines(names.ROLE_WORKER)
-        patch = json.dumps({"spec": {"strategy": {}, "labels": {"tier": "web"}}})
+        patch = json.dumps({"spec": {"labels": {"tier": "web"}}})
         cluster.kubectl("patch", "nodepool", POOL, "--type", "merge", "--patch", patch)
         stack.until(lambda: bool(cluster.ready_nodes("tier=web")), 60, "the pool's new label on its Node")
         assert cluster.ready_nodes("tier=web") == [names.node_name(worker.private_ip, worker.instance_id)]
@@ -101,6 +101,22 @@ def test_everything_is_up_to_date_and_the_same_file_changes_nothing(changed: Cha
     file = cluster.kubeconfig.with_name(f"{NAME}.yaml")
     plan = json.loads(cluster.stack.wdrip("apply", "--config", str(file), "--plan", "-o", "json").out)
     assert (plan["differences"], plan["stages"]) == ([], [])
+
+
+def test_edit_of_the_pools_kubelet_arguments_arrives(changed: Changed) -> None:
+    cluster = changed.cluster
+    assert "strategy" not in cluster.get("nodepool", POOL)["spec"]
+    patch = json.dumps({"spec": {"kubeletArguments": {"max-pods": "64"}}})
+    cluster.kubectl("patch", "nodepool", POOL, "--type", "merge", "--patch", patch)
+
+    def has_arrived() -> bool:
+        nodes = cluster.get("nodes", "-l", f"{names.TAG_NODE_POOL}={POOL}")["items"]
+        return [node["status"].get("capacity", {}).get("pods") for node in nodes] == ["64"]
+
+    cluster.stack.until(answered(has_arrived), JOINED_SECONDS, "the pool's only Node to have the argument")
+    cluster.await_pool(POOL, 1, JOINED_SECONDS)
+    assert cluster.get("nodepool", POOL)["status"]["upToDateReplicas"] == 1
+    assert len(reach_by_name(cluster)) == 2
 
 
 def test_local_volume_survives_a_pool_edit_and_a_broken_kubelet_until_a_user_consents(

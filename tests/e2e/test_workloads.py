@@ -83,7 +83,7 @@ def test_rollout_stops_and_keeps_a_replica_if_pods_cannot_start_on_new_machines(
         messages = [found["message"] for found in conditions if found["reason"] == "RolloutStopped"]
         return any("shop-" in message and "ErrImageNeverPull" in message for message in messages)
 
-    edit_pool(cluster, strategy={}, kubeletArguments={"max-pods": "42"}, drain={"workloadTimeoutSeconds": 60})
+    edit_pool(cluster, kubeletArguments={"max-pods": "42"}, drain={"workloadTimeoutSeconds": 60})
     try:
         cluster.stack.until(answered(says_why), JOINED_SECONDS, "the rollout to stop and name the pod")
         cluster.await_status(1, "ErrImageNeverPull")

@@ -29,6 +29,7 @@ from wdrip.errors import InvalidInput, WdripError
 from wdrip.models.cluster.digests import reserves_resources
 from wdrip.models.observation.cluster import MachineState, NodePoolState
 from wdrip.models.observation.workload import Amounts, PodState, VolumeState
+from wdrip.models.reconcile.memory import Memory
 from wdrip.models.sandbox.dump import ApiResource
 from wdrip.nodes.launcher import render
 from wdrip.planning.change.preflight.apis import ServerMetrics
@@ -112,13 +113,22 @@ class Reads(ExitStack):
         return [machine for machine in self.machines() if machine.role == names.ROLE_MASTER]
 
     @_once
+    def _memory(self) -> Memory:
+        return read_memory(self.clients, self.record.key).memory
+
+    @_once
     def replaced_pools(self) -> list[NodePoolState]:
-        """Return the pools whose machines are replaced: all in an upgrade, else those with a `strategy`."""
+        """Return the pools whose machines are replaced. In an upgrade, even an empty pool must suit it."""
         manifests = self.api().node_pools() if self.scope.replaces_workers else []
-        pools = [
-            node_pool_state(pool) for pool in manifests if self.scope.all_pools or "strategy" in pool["spec"]
-        ]
-        pools = [pool for pool in pools if not pool.deleting]
+        pools = [pool for pool in map(node_pool_state, manifests) if not pool.deleting]
+        if pools and not self.scope.all_pools:
+            rollouts, specs = self.scope.rollouts, {pool.name: pool.spec for pool in pools}
+            replaced = {
+                machine.node_pool
+                for machine in self.machines()
+                if rollouts.replaces(machine, specs.get(machine.node_pool), self._memory())
+            }
+            pools = [pool for pool in pools if pool.name in replaced]
         for pool in pools:
             if pool.problems:
                 problem = pool.problems[0].in_pool(pool.name)
@@ -132,7 +142,7 @@ class Reads(ExitStack):
         rollouts = self.scope.rollouts
         specs = {pool.name: pool.spec for pool in self.replaced_pools()}
         held = read_held_machines(self.clients, self.record)
-        memory = read_memory(self.clients, self.record.key).memory
+        memory = self._memory()
 
         def convert(node: Json) -> NodeFacts:
             machine = machines.get(node["metadata"]["name"])

@@ -1,6 +1,9 @@
 """The planning activity: what it reads from the bucket and the cloud, and that it writes nothing."""
 
+import json
 from collections.abc import Callable
+from dataclasses import replace
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
@@ -23,7 +26,8 @@ from wdrip.models.change.plan import ChangePlan, ChangeRequest, PlanTask
 from wdrip.models.cluster.local_data import LocalData
 from wdrip.models.package import PackageIndex
 from wdrip.models.reconcile.members import EtcdMember
-from wdrip.models.reconcile.memory import Memory
+from wdrip.models.reconcile.memory import Memory, PoolMemory
+from wdrip.models.reconcile.pool_facts import Baseline
 from wdrip.models.reconcile.stored_memory import StoredMemory
 from wdrip.store.backups import BackupStore
 
@@ -43,13 +47,14 @@ def cloud(tmp_path: Path) -> ScriptedCloud:
     rolling["spec"]["strategy"] = {"maxSurge": "50%"}
     master_set = {"metadata": {"name": "masters"}, "spec": {"replicas": 3}}
     leader = EtcdMember(id="1", name=names.node_name(masters[0].private_ip, "i-a"), peer_url="", leader=True)
+    pools = dict.fromkeys(("rolling", "plain"), PoolMemory(baseline=Baseline()))
     documents = {
         names.PACKAGE_INDEX_KEY: PackageIndex(packages=list(PACKAGES)),
         names.stored_objects_key("c1"): StoredObjects.of(
             record.uid, NOW, master_set, [rolling, pool_item("plain")]
         ),
         names.memory_key("c1"): StoredMemory(
-            cluster_uid=record.uid, version=1, at=NOW, memory=Memory(last_members=(leader,))
+            cluster_uid=record.uid, version=1, at=NOW, memory=Memory(last_members=(leader,), pools=pools)
         ),
     }
     cloud.oss.objects |= {key: document.model_dump_json().encode() for key, document in documents.items()}
@@ -83,10 +88,26 @@ def test_an_upgrade_names_the_masters_with_the_leader_last_and_every_pool(
     assert cloud.oss.objects == before
 
 
-def test_a_pool_without_a_strategy_is_named_in_a_note_instead(plan: Plan) -> None:
+def test_a_pool_without_a_strategy_is_replaced_too(plan: Plan) -> None:
+    planned = plan({"kubernetes.kubelet.maxPods": 50})
+    assert [(pool.name, pool.machines) for pool in planned.pools] == [("plain", 1), ("rolling", 2)]
+    assert [note for note in planned.notes if "outdated" in note] == []
+
+
+@pytest.mark.parametrize("cause", ["OnDelete", "subscription"])
+def test_a_pool_whose_machines_stay_is_named_in_a_note(cloud: ScriptedCloud, plan: Plan, cause: str) -> None:
+    if cause == "OnDelete":
+        stored = json.loads(cloud.oss.objects[names.stored_objects_key("c1")])
+        stored["node_pools"][0]["spec"]["strategy"] = {"type": "OnDelete"}
+        cloud.oss.objects[names.stored_objects_key("c1")] = json.dumps(stored).encode()
+    else:
+        machines = cloud.machines.machines
+        machines["i-w2"] = replace(
+            machines["i-w2"], charge_type="PrePaid", expires=datetime(2099, 1, 1, tzinfo=UTC)
+        )
     planned = plan({"kubernetes.kubelet.maxPods": 50})
     assert [pool.name for pool in planned.pools] == ["rolling"]
-    assert planned.notes[-1].endswith("only on new machines: plain")
+    assert planned.notes[-1] == "outdated machines stay in these node pools (see `wdrip status`): plain (1)"
 
 
 def test_a_setting_replaces_no_machine(plan: Plan) -> None:

@@ -19,7 +19,7 @@ from wdrip.planning.healing.workers import heal_workers
 from wdrip.planning.masters.leave import plan_orphaned_node
 
 LOCAL = {"local": {"path": "/data"}}
-EDIT = {"strategy": {}, "kubeletArguments": {"max-pods": "64"}}
+EDIT = {"kubeletArguments": {"max-pods": "64"}}
 
 
 @dataclass

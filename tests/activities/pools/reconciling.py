@@ -30,6 +30,7 @@ from wdrip.planning.facts.symptoms import refresh_memory
 from wdrip.planning.gates.pause import record_pauses
 from wdrip.planning.healing.workers import record_held
 from wdrip.planning.pools.autoscaler.plan import plan_autoscaling, record_scaling
+from wdrip.planning.pools.baseline import record_baselines
 from wdrip.planning.pools.rollout import pools_rollout
 from wdrip.planning.pools.scale import plan_pool, plan_pools
 from wdrip.planning.pools.status import pool_status
@@ -52,6 +53,8 @@ class Reconciling:
     new_node_spec: dict = field(default_factory=dict)
     """The spec that Nodes register with."""
     join_failure: str = ""
+    is_recovering: bool = False
+    """True while the NodePools still have a backup's specs."""
     neighbour: Callable[[], None] = lambda: None
     """Acts before every pass."""
     joined: set[str] = field(default_factory=set)
@@ -169,9 +172,11 @@ class Reconciling:
     def _observe(self):
         observed = self._environment().run(partial(observe, self.cloud.clients(), self.record, self.memory))
         scaling = plan_autoscaling(observed, self.memory, self.record.config, self.record)
-        self.memory = record_scaling(
-            refresh_memory(self.memory, observed.observation, observed.pools), scaling
+        memory = refresh_memory(self.memory, observed.observation, observed.pools)
+        memory = record_baselines(
+            memory, self.memory, observed, self.record, is_recovering=self.is_recovering
         )
+        self.memory = record_scaling(memory, scaling)
         self.memory = record_pauses(self.memory, observed.observation, None)
         self.memory = record_held(
             ControlPlane(observed.observation, self.memory, self.record.config, self.record)

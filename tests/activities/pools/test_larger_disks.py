@@ -19,7 +19,7 @@ def set_size(cluster, size):
 
 @pytest.mark.parametrize("name", ["db", "d" * 200])
 def test_message_names_the_way_that_keeps_the_data(cluster, name):
-    cluster.apply(1, strategy={})
+    cluster.apply(1)
     set_size(cluster, "20G")
     cluster.run(2)
     (node,) = cluster.nodes()

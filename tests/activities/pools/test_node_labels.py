@@ -13,7 +13,7 @@ FOREIGN = {"key": "foreign", "effect": "NoSchedule"}
 
 @pytest.fixture
 def node(loop):
-    loop.apply(1, labels={"tier": "web", "old": "x"}, taints=[BATCH, STARTUP], strategy={})
+    loop.apply(1, labels={"tier": "web", "old": "x"}, taints=[BATCH, STARTUP])
     loop.run(1)
     return loop.workers()[0]
 
@@ -31,9 +31,9 @@ def test_only_what_changed_in_the_spec_changes_on_the_node_and_nothing_is_replac
     node["metadata"]["labels"]["own"] = "1"
     node["spec"]["taints"] = [BATCH, FOREIGN]
     changed = {**BATCH, "value": "v"}
-    loop.apply(1, labels={"tier": "db"}, taints=[changed, STARTUP], strategy={})
+    loop.apply(1, labels={"tier": "db"}, taints=[changed, STARTUP])
     assert marks(loop, node) == ({"tier": "db", "own": "1"}, [FOREIGN, changed])
-    loop.apply(1, strategy={})
+    loop.apply(1)
     assert marks(loop, node) == ({"own": "1"}, [FOREIGN])
     assert (loop.run(1), loop.workers()) == (Settled(), [node])
 

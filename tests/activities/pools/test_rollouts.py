@@ -15,16 +15,18 @@ from wdrip.errors import PermanentError
 from wdrip.models.api.conditions import Reason
 from wdrip.models.api.node_pool import DrainPolicy
 from wdrip.models.api.stored_objects import StoredObject
-from wdrip.models.change.transitions import begin_change
+from wdrip.models.change.transitions import begin_change, finish_stage, stop_change
 from wdrip.models.change_state.change import Change, ChangePhase, ChangeStage, StageKind
 from wdrip.models.change_state.template import Template
 from wdrip.models.reconcile.decision import Settled
 from wdrip.models.reconcile.memory import Memory
+from wdrip.planning.change.differences import with_value
 from wdrip.planning.facts.known_machines import retain_workers
 from wdrip.planning.pools.drain import DrainOutcome, DrainRound, plan_drain
 from wdrip.planning.pools.outdated import count_outdated
 
 NEW = {"kubeletArguments": {"max-pods": "64"}}
+ON_DELETE = {"type": "OnDelete"}
 BOUNDS = {"min": 1, "max": 3}
 OFFERS = {(f"ecs.{kind}.xlarge", f"cn-hangzhou-{zone}") for kind in ("c6", "c7") for zone in "hk"}
 
@@ -114,16 +116,18 @@ def test_replacements_start_in_the_zones_of_the_machines_that_go(fleet):
         key: replace(loop.cloud.machines.machines[key], zone_id=zones()[-1]) for key in fleet.old
     }
     before = zones()
-    loop.apply(3, strategy={}, **NEW)
+    loop.apply(3, **NEW)
     loop.run(3)
     assert (zones(), loop.machines() & fleet.old) == (before, set())
 
 
-def test_pool_without_strategy_only_reports_its_outdated_machines(fleet):
+def test_pool_that_opts_out_only_reports_its_outdated_machines(fleet):
     loop = fleet.start(2)
-    loop.apply(2, **NEW)
+    loop.apply(2, strategy=ON_DELETE, **NEW)
     assert (loop.run(2), loop.steps) == (Settled(), [])
     assert (loop.status().phase, loop.status().up_to_date_replicas) == ("Ready", 0)
+    message = "pool p keeps 2 outdated machines; its strategy is OnDelete, so drain and delete each Node"
+    assert loop.status().message == loop.conditions()["MachinesOutdated"] == message
 
     machines = [machine.record for machine in machines_in_service(loop.cloud.machines, loop.record)]
     record, stored = (
@@ -133,11 +137,157 @@ def test_pool_without_strategy_only_reports_its_outdated_machines(fleet):
     assert count_outdated(record, loop.memory, stored) == 2
 
 
+def find_outdated_pool(fleet, size=2, **spec):
+    """Return the loop of a pool that was edited before wdrip first saw it."""
+    loop = fleet.start(size, **spec)
+    loop.apply(size, **spec | NEW)
+    loop.memory = Memory()
+    assert (loop.run(2), loop.steps) == (Settled(), [])
+    return loop
+
+
+@pytest.mark.parametrize(
+    "edit",
+    [
+        {"id": "renamed"},
+        {"labels": {"tier": "web"}},
+        {"autoscaling": {"min": 2, "max": 5}},
+        {"drain": {"timeoutSeconds": 60}},
+    ],
+    ids=str,
+)
+def test_edit_that_outdates_no_machine_starts_no_rollout_of_those_that_were_outdated(fleet, edit):
+    loop = find_outdated_pool(fleet)
+    loop.apply(2, **NEW, **edit)
+    assert (loop.run(2), loop.machines()) == (Settled(), fleet.old)
+    assert "keeps 2 outdated machines" in loop.conditions()["MachinesOutdated"]
+
+
+def test_refused_edit_that_is_reverted_starts_no_rollout(fleet):
+    loop = find_outdated_pool(fleet)
+    loop.apply(2, kubeletArguments={"no-such-flag": "1"})
+    assert loop.run(2).reason_code == Reason.REFUSED
+    loop.apply(2, **NEW)
+    assert (loop.run(2), loop.machines()) == (Settled(), fleet.old)
+
+
+def test_removed_zone_replaces_only_its_own_machines_in_a_pool_that_was_outdated(fleet):
+    loop = find_outdated_pool(fleet)
+    config = with_value(loop.record.config, "iaas.zones", ["cn-hangzhou-k", "cn-hangzhou-h"])
+    loop.record = indexed(loop.cloud, loop.record.with_template(Template(config=config)))
+    machines, (staying, leaving) = loop.cloud.machines.machines, fleet.old
+    machines[leaving] = replace(machines[leaving], zone_id="cn-hangzhou-h")
+    loop.cloud.api.pools["p"]["spec"]["infra"]["zones"] = ["cn-hangzhou-k"]
+    assert (loop.run(3), loop.machines() & fleet.old) == (Settled(), {staying})
+    assert "keeps 1 outdated machine;" in loop.status().message
+
+
+def test_reverted_edit_replaces_the_machines_that_were_made_from_it(fleet):
+    loop = find_outdated_pool(fleet, 1)
+    loop.apply(1, kubeletArguments={"max-pods": "32"})
+    loop.run(2)
+    edited = loop.machines()
+    loop.apply(1, **NEW)
+    assert (loop.run(2), loop.machines() & (edited | fleet.old)) == (Settled(), set())
+
+
+@pytest.mark.parametrize("spec", [{}, {"strategy": {}}], ids=["default", "strategy"])
+def test_rollout_continues_after_a_recovery_whose_backup_had_the_former_spec(fleet, spec):
+    loop = fleet.start(2, **spec)
+    loop.apply(2, **NEW, **spec)
+    loop.run(0)
+    loop.memory, loop.is_recovering = retain_workers(loop.memory), True
+    loop.apply(2, **spec)
+    loop.status()
+    loop.is_recovering = False
+    loop.apply(2, **NEW, **spec)
+    assert (loop.run(3), loop.machines() & fleet.old) == (Settled(), set())
+
+
+def test_last_spec_that_a_recovery_writes_late_is_no_edit(fleet):
+    loop = find_outdated_pool(fleet)
+    loop.memory, loop.is_recovering = Memory(), True
+    loop.apply(2)
+    loop.status()
+    loop.is_recovering = False
+    loop.apply(2, **NEW)
+    assert (loop.run(2), loop.machines()) == (Settled(), fleet.old)
+
+
+def test_pool_with_a_strategy_rolls_to_a_recovered_spec_once_its_id_changes(fleet):
+    loop = fleet.start(1, strategy={}, **NEW)
+    loop.memory = retain_workers(loop.memory)
+    loop.apply(1, strategy={})
+    assert (loop.run(2), loop.machines()) == (Settled(), fleet.old)
+    assert loop.status().message.endswith("to start a rollout, change its spec.id")
+    loop.apply(1, strategy={}, id="again")
+    assert (loop.run(2), loop.machines() & fleet.old, loop.status().message) == (Settled(), set(), "")
+
+
+def begin_apply(loop, **kubelet):
+    """Begin a change of the cluster's kubelet settings, or of nothing that worker nodes have."""
+    config = with_value(loop.record.config, "kubernetes.kubelet", kubelet) if kubelet else loop.record.config
+    stages = [
+        ChangeStage(kind=StageKind.WRITE_CONFIG, title="t", template=Template(config=config)),
+        ChangeStage(kind=StageKind.ROLL_MASTERS, title="t"),
+        ChangeStage(kind=StageKind.ROLL_POOLS, title="t"),
+    ]
+    change = Change(id="c", summary="s", started=loop.now, stages=stages)
+    loop.record = indexed(loop.cloud, begin_change(loop.record, change))
+
+
+def finish_stages(loop, number):
+    for _ in range(number):
+        loop.run(0)
+        loop.record = indexed(loop.cloud, finish_stage(loop.record, loop.now))
+
+
+@pytest.mark.parametrize(("spec", "remaining"), [({}, 0), ({"strategy": ON_DELETE}, 2)], ids=str)
+def test_apply_replaces_the_worker_nodes_after_the_masters_unless_the_pool_opts_out(fleet, spec, remaining):
+    loop = fleet.start(2, **spec)
+    begin_apply(loop, maxPods=50)
+    finish_stages(loop, 2)
+    assert loop.steps == []
+    loop.run(3)
+    assert (len(loop.machines() & fleet.old), loop.stage().done) == (remaining, True)
+
+
+def test_apply_that_changes_nothing_for_a_pool_leaves_its_outdated_machines(fleet):
+    loop = find_outdated_pool(fleet)
+    begin_apply(loop)
+    finish_stages(loop, 2)
+    assert (loop.run(2), loop.machines(), loop.stage().done) == (Settled(), fleet.old, True)
+
+
+def test_apply_that_an_earlier_wdrip_has_planned_leaves_a_pool_without_strategy(fleet):
+    loop = fleet.start(2)
+    begin_apply(loop, maxPods=50)
+    loop.memory = Memory()
+    finish_stages(loop, 3)
+    assert (loop.run(2), loop.machines()) == (Settled(), fleet.old)
+
+
+def test_apply_that_is_stopped_at_the_masters_starts_no_rollout(fleet):
+    loop = fleet.start(2)
+    begin_apply(loop, maxPods=50)
+    loop.memory = Memory()
+    finish_stages(loop, 3)
+    begin_apply(loop, maxPods=60)
+    finish_stages(loop, 1)
+    loop.run(0)
+    loop.record = stop_change(loop.record, "it failed", loop.now, loop.record.change.previous)
+    finish_stages(loop, 1)
+    assert "the last change has stopped" in loop.status().message
+    begin_apply(loop)
+    finish_stages(loop, 3)
+    assert (loop.run(2), loop.machines()) == (Settled(), fleet.old)
+
+
 def test_machines_of_an_earlier_wdrip_are_outdated_only_by_a_later_edit(fleet):
-    loop = fleet.start(1, strategy={})
+    loop = fleet.start(1)
     fleet.untag()
     assert (loop.run(2), loop.steps, loop.status().up_to_date_replicas) == (Settled(), [], 1)
-    loop.apply(1, strategy={}, **NEW)
+    loop.apply(1, **NEW)
     assert loop.run(2) == Settled()
     assert fleet.events == ["check", "drain"]
 
@@ -145,7 +295,7 @@ def test_machines_of_an_earlier_wdrip_are_outdated_only_by_a_later_edit(fleet):
 def test_machines_of_an_earlier_wdrip_are_still_outdated_after_a_recovery(fleet):
     loop = fleet.start(2)
     fleet.untag()
-    loop.apply(2, strategy={}, **NEW)
+    loop.apply(2, **NEW)
     loop.run(0)
     loop.memory = retain_workers(loop.memory)
     assert (loop.run(3), loop.machines() & fleet.old) == (Settled(), set())
@@ -192,14 +342,14 @@ def test_stopped_rollout_without_surge_drains_no_second_machine_and_restores_the
 def test_rollout_stops_when_nothing_is_in_stock(fleet):
     loop = fleet.start(1)
     loop.cloud.machines.sold_out = OFFERS
-    loop.apply(1, strategy={}, **NEW)
+    loop.apply(1, **NEW)
     assert loop.run(5).reason_code == Reason.LAUNCH_FAILED
     assert (loop.run(20).reason_code, loop.machines()) == (Reason.ROLLOUT_STOPPED, fleet.old)
 
 
 def test_machine_whose_launch_was_interrupted_is_checked_before_a_drain(fleet):
     loop = fleet.start(1)
-    loop.apply(1, strategy={}, **NEW)
+    loop.apply(1, **NEW)
     attempts = loop.memory.attempts
     loop.run(0)
     loop.memory = loop.memory.model_copy(update={"attempts": attempts})
@@ -211,7 +361,7 @@ def test_machine_whose_launch_was_interrupted_is_checked_before_a_drain(fleet):
 def test_blocked_drain_ends_with_the_node_uncordoned_and_the_surge_removed(fleet):
     loop = fleet.start(2)
     fleet.blocked = {min(fleet.old)}
-    loop.apply(2, strategy={}, **NEW)
+    loop.apply(2, **NEW)
     assert loop.run(3).reason_code == Reason.DRAIN_BLOCKED
     wait = loop.run(65)
     assert (wait.reason_code, "PodDisruptionBudget db" in wait.message) == (Reason.ROLLOUT_STOPPED, True)
@@ -227,7 +377,7 @@ def test_rollout_drains_nothing_while_a_webhook_for_the_pods_is_down(fleet):
         raise PermanentError(error)
 
     loop.cloud.api.admit = admit
-    loop.apply(2, strategy={}, **NEW)
+    loop.apply(2, **NEW)
     wait = loop.run(10)
     assert (wait.reason_code, fleet.events) == (Reason.REQUEST_REFUSED, ["check"])
     assert "guard.example.com" in wait.message
@@ -239,7 +389,7 @@ def test_rollout_drains_nothing_while_a_webhook_for_the_pods_is_down(fleet):
 def test_rollout_waits_for_a_new_machine_that_is_not_ready_and_skips_a_paused_one(fleet):
     loop = fleet.start(2)
     loop.workers()[0]["metadata"]["annotations"] = {names.ANNOTATION_PAUSED: "true"}
-    loop.apply(2, strategy={}, **NEW)
+    loop.apply(2, **NEW)
     loop.run(0)
     condition = loop.workers()[-1]["status"]["conditions"][0]
     condition["status"] = "False"
@@ -250,9 +400,9 @@ def test_rollout_waits_for_a_new_machine_that_is_not_ready_and_skips_a_paused_on
 
 def test_lower_size_during_a_rollout_removes_outdated_machines(fleet):
     loop = fleet.start(3)
-    loop.apply(3, strategy={}, **NEW)
+    loop.apply(3, **NEW)
     loop.run(0)
-    loop.apply(1, strategy={}, **NEW)
+    loop.apply(1, **NEW)
     assert loop.run(1) == Settled()
     assert fleet.events == ["check", "drain", "drain", "drain"]
 
@@ -260,7 +410,7 @@ def test_lower_size_during_a_rollout_removes_outdated_machines(fleet):
 def test_pool_with_no_room_for_the_tag_is_not_replaced_for_ever(fleet):
     loop = fleet.start(0)
     for spec in ({}, NEW):
-        loop.apply(1, strategy={}, **spec)
+        loop.apply(1, **spec)
         loop.cloud.api.pools["p"]["spec"]["infra"]["tags"] = dict.fromkeys("abcdefghijklmnop", "x")
         decision = loop.run(1)
     (machine,) = loop.joined
@@ -310,7 +460,7 @@ def test_surge_does_not_become_the_size_of_an_autoscaled_pool(fleet):
     bounds = {"min": 1, "max": 10}
     fleet.loop.add_pods("a", "b")
     loop = fleet.start(1, autoscaling=bounds)
-    loop.apply(2, autoscaling=bounds, strategy={}, **NEW)
+    loop.apply(2, autoscaling=bounds, **NEW)
     assert loop.run(2) == Settled()
     assert (max(fleet.sizes), len(loop.machines() - fleet.old), loop.number()) == (3, 2, 2)
 
@@ -318,17 +468,17 @@ def test_surge_does_not_become_the_size_of_an_autoscaled_pool(fleet):
 def test_autoscaler_removes_no_new_empty_machine_during_a_rollout(fleet):
     loop = fleet.start(1, autoscaling=BOUNDS)
     loop.add_pods("a")
-    loop.apply(2, autoscaling=BOUNDS, **NEW)
+    loop.apply(2, autoscaling=BOUNDS, strategy=ON_DELETE, **NEW)
     loop.run(2)
     loop.now += timedelta(minutes=15)
     assert loop.status().autoscaling_reason.endswith("was empty for 10 minutes")
-    loop.apply(2, autoscaling=BOUNDS, strategy={}, **NEW)
+    loop.apply(2, autoscaling=BOUNDS, strategy={"type": "RollingUpdate"}, **NEW)
     assert loop.status().autoscaling_reason.endswith("outdated machines go first")
 
 
-@pytest.mark.parametrize("tagged", [True, False])
-def test_upgrade_replaces_a_pool_without_strategy_only_in_its_stage(fleet, tagged):
-    loop = fleet.start(2)
+@pytest.mark.parametrize(("tagged", "spec"), [(True, {}), (False, {}), (True, {"strategy": ON_DELETE})])
+def test_upgrade_replaces_every_pool_but_only_in_its_stage(fleet, tagged, spec):
+    loop = fleet.start(2, **spec)
     if not tagged:
         fleet.untag()
     fleet.upgrade(StageKind.ROLL_MASTERS)
@@ -373,7 +523,7 @@ def test_labels_and_taints_of_users_are_carried_from_one_replacement_to_the_next
     fields = {"f:metadata": {"f:labels": {"f:route-reflector": {}}}}
     old["metadata"]["managedFields"] = [{"manager": "kubectl-label", "fieldsV1": fields}]
     for pods in ("64", "65"):
-        loop.apply(1, strategy={}, kubeletArguments={"max-pods": pods})
+        loop.apply(1, kubeletArguments={"max-pods": pods})
         loop.run(1)
     (new,) = loop.workers()
     assert len(loop.joined) == 3
@@ -384,7 +534,7 @@ def test_taint_of_a_node_whose_drain_is_blocked_does_not_stay_on_the_surge_node(
     loop = fleet.start(1)
     (old,), fleet.blocked = loop.workers(), fleet.old
     old["spec"]["taints"] = [{"key": "db", "effect": "NoSchedule"}]
-    loop.apply(1, strategy={}, **NEW)
+    loop.apply(1, **NEW)
     assert loop.run(1).reason_code == Reason.DRAIN_BLOCKED
     assert [len(node["spec"]["taints"]) for node in loop.workers()] == [1, 0]
 
@@ -404,7 +554,7 @@ def test_rollout_that_a_budget_stopped_names_the_budget_despite_long_names(fleet
     timed_out = plan_drain(pods, [budget("checkout-budget", 0)], DrainPolicy(), ago(days=1), NOW)
     loop = fleet.start(1)
     fleet.blocked, fleet.timed_out = fleet.old, timed_out
-    loop.apply(1, strategy={}, **NEW)
+    loop.apply(1, **NEW)
     assert loop.run(68).reason_code == Reason.ROLLOUT_STOPPED
     assert "PodDisruptionBudget default/checkout-budget" in loop.status().message
     assert "drain.onTimeout" in loop.status().message

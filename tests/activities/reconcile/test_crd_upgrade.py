@@ -37,4 +37,4 @@ def test_changed_crd_has_a_higher_revision():
     """Reworded descriptions alone need no upgrade of running clusters."""
     specs = [resources.master_set_crd()["spec"], resources.node_pool_crd()["spec"]]
     digest = hashlib.sha256(json.dumps(without_descriptions(specs), sort_keys=True).encode()).hexdigest()[:12]
-    assert (resources.REVISION, digest) == (5, "8d5e96cbfc03"), "raise REVISION, then update both values"
+    assert (resources.REVISION, digest) == (6, "d8a69e824421"), "raise REVISION, then update both values"

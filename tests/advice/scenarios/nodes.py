@@ -46,6 +46,10 @@ SCENARIOS: dict[tuple[str, str], tuple[int, list[str]]] = {
         1,
         [_KUBECTL + "a_node_that_a_finalizer_holds_is_removed_as_advised"],
     ),
+    ("wdrip/planning/pools/kept.py", "kubectl patch"): (
+        1,
+        [_KUBECTL + "a_pool_that_stays_outdated_is_rolled_as_advised"],
+    ),
     ("wdrip/planning/pools/scale.py", "kubectl patch"): (
         1,
         [_KUBECTL + "a_protected_pool_is_deleted_as_advised_except_for_its_data"],

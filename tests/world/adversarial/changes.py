@@ -4,6 +4,7 @@ A cluster begins with Kubernetes 1.35. Each minor version has an etcd of its own
 that are all newer.
 """
 
+import json
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -42,10 +43,15 @@ FIRST_MINOR = 35
 class ChangeCluster(HostileCluster):
     """Its pools have more fields than their size."""
 
+    is_edited = False
+    """True if the pool's spec is the result of a user's edit, so that its machines must follow."""
+
     def apply_pool(self, name: str, desired: int, deleting: bool = False) -> None:
         before = self.pools.get(name)
         super().apply_pool(name, desired, deleting)
-        if before is not None:
+        if before is None:
+            self.is_edited = False
+        else:
             self.edit_pool(
                 name, strategy=before.spec.strategy, kubelet_arguments=before.spec.kubelet_arguments
             )
@@ -86,11 +92,13 @@ class ChangeJudge(Judge):
         self._is_repeated = False
         self._strategies: dict[str, set[Strategy]] = {}
         """Those with which each pool has had to replace machines."""
+        self.kept = set(cluster.hosts)
+        """The machines that no rollout may replace, because no edit or upgrade has outdated them."""
 
     def look(self) -> None:
         super().look()
         for name, pool in self.cluster.pools.items():
-            if pool.spec.strategy or self.record().stage_kind is StageKind.ROLL_POOLS:
+            if self.cluster.is_edited or self.record().stage_kind is StageKind.ROLL_POOLS:
                 self._strategies.setdefault(name, set()).add(pool.spec.strategy or Strategy())
 
     def counts_as_declared(self, host: Host) -> bool:
@@ -111,6 +119,9 @@ class ChangeJudge(Judge):
         worked = leaving in self._good_voters() and self.is_sound(leaving) and self._was_sound(leaving)
         working = [host for host in self._group(act.target.node_pool) if self._works(host)]
         self._is_repeated, self._last = act is self._last, act
+        replaced = {launch.replaces for launch in act.target.launches if launch.rollout}
+        replaced.update(act.target.instance_ids if act.target.rollout else ())
+        self._require(not replaced & self.kept, "replaces a worker node that no edit has outdated", act)
         failures = super().carry_out(act, effect)
         if any(launch.rollout for launch in act.target.launches):
             self._unproven -= {subject for subject, _ in failures}
@@ -193,6 +204,8 @@ class ChangeLoop(Loop):
         now = self._cluster.now()
         change = Change(id=f"{now:%H%M%S}", summary="a change", started=now, stages=[*stages])
         self.store(begin_change(self._record, change, template))
+        if any(stage.kind is StageKind.ROLL_POOLS for stage in stages):
+            self.judge.kept.clear()
         self.judge.log.append(f"{now:%H:%M:%S} a change begins: {stages[-1].title}")
 
     def _run_step(self, act: Act, seconds: int | None) -> None:
@@ -230,7 +243,7 @@ class ChangeWorld(Stage):
         return self.loop.record.change
 
     def outdated(self) -> list[Host]:
-        """Return the machines that the running stage, or a pool's strategy, replaces."""
+        """Return the machines that the running stage, or an edit of the pool, replaces."""
         record, pools = self.loop.record, self.cluster.pools
         kind, specs = record.stage_kind, DesiredSpecs.of(record)
 
@@ -240,7 +253,7 @@ class ChangeWorld(Stage):
             if kind is StageKind.ROLL_POOLS and specs.is_behind_version(host.spec):
                 return True
             pool = pools.get(host.node_pool)
-            if pool is None or pool.spec.strategy is None or kind not in (None, StageKind.ROLL_POOLS):
+            if pool is None or not self.cluster.is_edited or kind not in (None, StageKind.ROLL_POOLS):
                 return False
             return (host.spec.partition(".")[2] or self._first_pool) != pool_digest(pool.spec)
 
@@ -266,14 +279,14 @@ class ChangeWorld(Stage):
             return "an outdated worker node"
         for host in () if stopped else workers:
             pool, made = self.cluster.pools[host.node_pool].spec, host.spec.partition(".")[2]
-            if pool.strategy and (made or self._first_pool) != pool_digest(pool):
+            if self.cluster.is_edited and (made or self._first_pool) != pool_digest(pool):
                 return "a worker node of an earlier spec"
         return "" if master_digest(record).startswith(self.cluster.joinable) else "kubeadm-config"
 
 
 @dataclass(frozen=True)
 class EditsPool(Event):
-    """`kubectl edit nodepool`: a strategy, and another argument for the kubelet."""
+    """`kubectl edit nodepool`: another argument for the kubelet, and a strategy unless it is the default."""
 
     surge: int = 1
     unavailable: int = 0
@@ -285,9 +298,47 @@ class EditsPool(Event):
         if pool := cluster.pools.get(POOL):
             strategy = Strategy(maxSurge=self.surge, maxUnavailable=self.unavailable or int(not self.surge))
             arguments = {"max-pods": str(100 + len(stage.loop.acts) + pool.generation)}
-            cluster.edit_pool(POOL, strategy=strategy, kubelet_arguments=arguments)
+            named = strategy if pool.spec.strategy or strategy != Strategy() else None
+            cluster.edit_pool(POOL, strategy=named, kubelet_arguments=arguments)
+            cluster.is_edited = True
+            stage.loop.judge.kept.clear()
             if self.fails:
                 cluster.bad_specs[pool_digest(cluster.pools[POOL].spec)] = StepKind.GROW_POOLS
+
+
+def _keep_machines(world: ChangeWorld) -> None:
+    """Note that the pool's spec is no longer known to come from an edit."""
+    world.cluster.is_edited = False
+    world.loop.judge.kept = set(world.cluster.hosts)
+
+
+@dataclass(frozen=True)
+class TakesOver(Event):
+    """wdrip is upgraded from 0.6.0, whose memory has no baselines, or adopts a cluster without memory."""
+
+    loses_memory: bool = False
+
+    def happen(self, stage: ChangeWorld) -> None:
+        objects, key = stage.loop.bucket.objects, names.memory_key(stage.loop.record.name)
+        stored = json.loads(objects.pop(key))
+        if not self.loses_memory:
+            for pool in stored["memory"]["pools"].values():
+                del pool["baseline"]
+            objects[key] = json.dumps(stored).encode()
+        stage.loop.replace_worker(timedelta())
+        if stage.cluster.pools[POOL].spec.strategy is None:
+            _keep_machines(stage)
+
+
+@dataclass(frozen=True)
+class RecoversPool(Event):
+    """A recovery in place brings back the pool's first spec, as with `--sizes backup`."""
+
+    def happen(self, stage: ChangeWorld) -> None:
+        if stage.cluster.pools[POOL].spec.kubelet_arguments:
+            stage.cluster.edit_pool(POOL, kubelet_arguments={})
+            _keep_machines(stage)
+        stage.loop.state.reset_after_recovery(in_place=True)
 
 
 @dataclass(frozen=True)

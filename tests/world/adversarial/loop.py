@@ -207,6 +207,7 @@ class Loop:
             memory_version=state.memory_version,
             last_step=LastStep(key=state.last_step, repeated=state.repeated, quiet=state.quiet),
             unreported=tuple(state.unreported),
+            forget=state.forget,
             pause=self.pause,
         )
 

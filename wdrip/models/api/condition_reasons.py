@@ -138,6 +138,7 @@ NODE_POOL_CONDITIONS: Mapping[ConditionType, tuple[Reason, ...]] = {
     ConditionType.SIZE_CONTESTED: (Reason.RESET_BY_ANOTHER_WRITER,),
     ConditionType.WRITES_REFUSED: (Reason.REQUEST_REFUSED,),
     ConditionType.LOCAL_VOLUMES_AT_RISK: (Reason.SPOT_INSTANCE,),
+    ConditionType.MACHINES_OUTDATED: (Reason.NO_ROLLOUT, Reason.SUBSCRIBED),
 }
 
 CLUSTER_REASONS = (

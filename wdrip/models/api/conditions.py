@@ -84,6 +84,8 @@ class ConditionType(StrEnum):
     """True: wdrip cannot add its finalizer to the NodePool. Otherwise absent."""
     LOCAL_VOLUMES_AT_RISK = "LocalVolumesAtRisk"
     """True: a spot instance of the pool has a local volume, which a reclaim destroys. Otherwise absent."""
+    MACHINES_OUTDATED = "MachinesOutdated"
+    """True: the pool has outdated machines that no rollout replaces. Otherwise absent."""
 
 
 class Reason(StrEnum):
@@ -147,7 +149,7 @@ class Reason(StrEnum):
     MACHINE_LOCKED = "MachineLocked"
     """ECS has locked a machine, e.g. because the account has an overdue payment."""
     SUBSCRIBED = "Subscribed"
-    """The message names the machines that have subscriptions, and when these expire."""
+    """The message names the machines that have subscriptions. The MasterSet's says when these expire."""
     SUBSCRIPTION_EXPIRING = "SubscriptionExpiring"
     """A subscription expires within seven days, after which ECS may stop its machine."""
     MACHINE_HELD = "MachineHeld"
@@ -309,6 +311,8 @@ class Reason(StrEnum):
     """No pod is pending that a new machine would not help."""
     DISK_ZONE_MISSING = "DiskZoneMissing"
     """A pod's cloud disk needs a machine in its zone. The zone is sold out, or no other machine is spare."""
+    NO_ROLLOUT = "NoRollout"
+    """No edit has started a rollout, or the pool has opted out. The message says what to do."""
     SPOT_INSTANCE = "SpotInstance"
     """The message names the claims whose local volumes are on spot instances."""
     LOCAL_VOLUME_LOST = "LocalVolumeLost"

@@ -72,7 +72,7 @@ PERCENTAGE = "(100|[1-9]?[0-9])%"
 _DIGESTED_IF_SET = {
     *("spot", "price_limit", "data_disks", "mount_path", "container_storage", "performance_level"),
     *("encrypted", "kms_key_id", "setup", "strategy", "deletion_protection", "delete_local_volumes"),
-    *("workload_timeout_seconds", "ignore_budgets"),
+    *("workload_timeout_seconds", "ignore_budgets", "strategy_type"),
 }
 """Add each new field of the spec. Otherwise every pool counts as edited, and a stalled rollout resumes."""
 
@@ -217,8 +217,14 @@ class NodeMarks(Document):
 
 
 class Strategy(Document):
-    """`spec.strategy`: how outdated machines are replaced, as in a Deployment's rolling update."""
+    """`spec.strategy`: how outdated machines are replaced, as in a Cluster API MachineDeployment."""
 
+    strategy_type: Literal["RollingUpdate", "OnDelete"] = Field(
+        default="RollingUpdate",
+        alias="type",
+        description="RollingUpdate (the default) replaces outdated machines. With OnDelete, a changed spec "
+        "reaches only new machines, and only an upgrade replaces machines.",
+    )
     max_surge: _CountOrPercentage = Field(
         default=1,
         alias="maxSurge",
@@ -325,8 +331,8 @@ class NodePoolSpec(Document):
     )
     strategy: Strategy | None = Field(
         default=None,
-        description="If set, even to {}, outdated machines are replaced. Otherwise a changed spec reaches "
-        "only new machines, and only an upgrade replaces machines.",
+        description="How outdated machines are replaced. By default, an edit that outdates machines replaces "
+        "them one at a time. Setting this field, even to {}, also replaces those that were outdated before.",
     )
 
     @model_validator(mode="after")
@@ -339,6 +345,11 @@ class NodePoolSpec(Document):
     def size_limit(self) -> int:
         """The most machines that the user wants: `autoscaling.max`, or else `desiredCapacity`."""
         return self.autoscaling.max if self.autoscaling else self.infra.desired_capacity or 0
+
+    @property
+    def replaces_on_delete(self) -> bool:
+        """True if the pool has opted out of rollouts."""
+        return self.strategy is not None and self.strategy.strategy_type == "OnDelete"
 
     @property
     def requested(self) -> int:

@@ -30,7 +30,7 @@ POOL_FINALIZER = f"{GROUP}/machines"
 """Blocks the deletion of a NodePool until its machines are gone. Added before the first one is launched."""
 
 REVISION_ANNOTATION = f"{GROUP}/schema-revision"
-REVISION = 5
+REVISION = 6
 """Raise it with every change to a schema: wdrip upgrades the CRDs of a cluster that has a lower revision. A
 reworded description needs no new revision, but then reaches only new clusters."""
 

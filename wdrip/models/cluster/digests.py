@@ -28,6 +28,9 @@ _LENGTH = 10
 _RESERVES = "r"
 """Not a hex digit. Unlike a digest, it can be read from the tag of a machine that is outdated."""
 
+VERSION = "version"
+"""The requirement that a worker node runs the desired versions of Kubernetes and the runtime."""
+
 _MASTER_FIELDS = {
     "api_server",
     "controller_manager",
@@ -62,16 +65,31 @@ class DesiredSpecs:
 
     def is_behind_cluster(self, tag: str, pool: NodePoolSpec) -> bool:
         """True if a worker node is outdated in what it inherits from the cluster, such as the package."""
+        return bool(self.list_missed(tag, pool))
+
+    def list_requirements(self, pool: NodePoolSpec) -> list[str]:
+        """Return what the pool's machines inherit from the cluster, each as `PART=DIGEST`."""
+        return [f"{part}={digest}" for part, digest in self._inherit(pool).items()]
+
+    def list_missed(self, tag: str, pool: NodePoolSpec) -> list[str]:
+        """Return the items of `list_requirements` that a worker node with this tag does not meet."""
         # The tag is `SOFTWARE-IMAGE-DISK-MACHINE[-SETUP].POOL`, or empty. POOL is not inherited.
         current = tag.partition(".")[0] or self.untagged.workers
-        setup_digest = self.setups.get(pool.setup or "", "")
-        has_other_setup = tag and not current.endswith(setup_digest)
-        if has_other_setup:
-            return True
-        # SOFTWARE and MACHINE are always inherited, and IMAGE and DISK unless the pool sets its own.
-        inherited = (True, not pool.infra.image_id, pool.infra.disk is None, True)
-        parts = zip(inherited, current.split("-"), self.workers.split("-"), strict=False)
-        return any(is_inherited and actual != desired for is_inherited, actual, desired in parts)
+        actual = _split_worker_digest(current)
+        if tag:
+            actual["setup"] = current[-_LENGTH:]
+        inherited = self._inherit(pool).items()
+        return [f"{part}={digest}" for part, digest in inherited if actual.get(part, digest) != digest]
+
+    def _inherit(self, pool: NodePoolSpec) -> dict[str, str]:
+        parts = _split_worker_digest(self.workers)
+        if pool.infra.image_id:
+            del parts["image"]
+        if pool.infra.disk is not None:
+            del parts["disk"]
+        if setup := self.setups.get(pool.setup or ""):
+            parts["setup"] = setup
+        return parts
 
     def is_behind_version(self, tag: str) -> bool:
         """True if a worker node's Kubernetes or runtime version differs. Its tag begins with their digest."""
@@ -171,6 +189,13 @@ def made_from(record: ClusterRecord, tag: str) -> ClusterRecord:
     # Try the present record, then the one before the change, then the one after each stage.
     states = accumulate(templates, ClusterRecord.with_template, initial=record)
     return next((state for state in states if master_digest(state).startswith(software)), record)
+
+
+def _split_worker_digest(digest: str) -> dict[str, str]:
+    """Return the parts of the cluster-wide part of a worker node's tag, by name."""
+    software, *others = digest.split("-")
+    values = software[:_LENGTH], software[_LENGTH:], *others
+    return dict(zip((VERSION, "software", "image", "disk", "machine"), values, strict=False))
 
 
 def _setup_digests(record: ClusterRecord) -> dict[str, str]:

@@ -18,7 +18,7 @@ from wdrip.models.reconcile.local_data import LocalVolume, NodeData
 from wdrip.models.reconcile.members import EtcdMember
 from wdrip.models.reconcile.network_check import NetworkCheck
 from wdrip.models.reconcile.pause import Pause
-from wdrip.models.reconcile.pool_facts import AcceptedSpec, SpotVolumes
+from wdrip.models.reconcile.pool_facts import AcceptedSpec, Baseline, SpotVolumes
 from wdrip.models.reconcile.shortfall import Shortfall
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.models.reconcile.survey import Survey
@@ -225,6 +225,8 @@ class PoolMemory(WorkflowState):
     first_marks: str = ""
     """The pool's digest, and its labels and taints, when they were first observed. These are assumed for a
     machine without `names.TAG_SPEC`, and for a Node without `names.ANNOTATION_LAST_APPLIED`."""
+    baseline: Baseline | None = None
+    """None until a spec that is not refused has been observed. wdrip 0.6.0 recorded none."""
     size: int | None = None
     """The autoscaler's last decision; None if it made none."""
     size_limit: int | None = None

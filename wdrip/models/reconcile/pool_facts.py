@@ -1,5 +1,7 @@
 """The facts about a pool that one observation passes to the next, through the memory."""
 
+from typing import Self
+
 from pydantic import AwareDatetime
 
 from wdrip.models.base.workflow_state import WorkflowState
@@ -12,6 +14,22 @@ class AcceptedSpec(WorkflowState):
     """As JSON, because another version of wdrip may not be able to parse it."""
     size: int
     """How many machines the pool was to have."""
+
+
+class Baseline(WorkflowState):
+    """Where the requirements for a pool's machines came from; see `wdrip/planning/pools/baseline.py`."""
+
+    found: tuple[str, ...] = ()
+    """Those that were in place when wdrip first saw the pool, or that a recovery has brought back."""
+    edited: tuple[str, ...] = ()
+    """The others. Their rollout continues after a recovery that leaves them in place."""
+    request: str = ""
+    """The pool's `id` and `strategy`, to notice an edit of them; empty without a `strategy`."""
+    is_recovering: bool = False
+    """True from a recovery until the pool's final spec has been observed."""
+
+    def after_recovery(self) -> Self:
+        return self.model_copy(update={"is_recovering": True})
 
 
 class SpotVolume(WorkflowState):

@@ -91,7 +91,7 @@ def with_machines(
         key=lambda machine: (machine.node_name in leaders, machine.created, machine.instance_id),
     )
     pools, unchanged = _plan_pools(rollouts, machines, memory, objects)
-    note = f"node pools without a strategy get the change only on new machines: {abbreviate_list(unchanged)}"
+    note = f"outdated machines stay in these node pools (see `wdrip status`): {abbreviate_list(unchanged)}"
     notes = [*plan.notes, note] if unchanged else list(plan.notes)
     master_ids = [machine.instance_id for machine in masters]
     return plan.model_copy(update={"masters": master_ids, "pools": pools, "notes": notes})
@@ -100,7 +100,7 @@ def with_machines(
 def _plan_pools(
     rollouts: PlannedRollouts, machines: Sequence[MachineState], memory: Memory, objects: StoredObjects | None
 ) -> tuple[list[PlannedPool], list[str]]:
-    """Return the pools whose machines are replaced, and the names of those whose outdated machines stay."""
+    """Return the pools whose machines are replaced, and those that keep outdated ones, with how many."""
     if not rollouts.includes(StageKind.ROLL_POOLS):
         return [], []
     specs = DesiredSpecs.of(rollouts.final)
@@ -113,8 +113,9 @@ def _plan_pools(
             pools.append(
                 PlannedPool(name=name, machines=replaced, max_surge=surge, max_unavailable=unavailable)
             )
-        elif any(specs.is_behind_cluster(machine.spec, spec) for machine in pool_machines):
-            unchanged.append(name)
+        staying = (machine for machine in pool_machines if not rollouts.replaces(machine, spec, memory))
+        if count := sum(specs.is_behind_cluster(machine.spec, spec) for machine in staying):
+            unchanged.append(f"{name} ({count})")
     return pools, unchanged
 
 

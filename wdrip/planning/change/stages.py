@@ -24,9 +24,7 @@ from wdrip.planning.change.encryption_and_issuer import plan_phases
 from wdrip.planning.change.proxy_mode import list_proxy_stages
 
 _BACK_UP = ChangeStage(kind=StageKind.BACK_UP, title="Take a backup")
-_STRATEGY_POOLS = ChangeStage(
-    kind=StageKind.ROLL_POOLS, title="Replace the outdated worker nodes of pools with a strategy"
-)
+_ROLL_POOLS = ChangeStage(kind=StageKind.ROLL_POOLS, title="Replace the outdated worker nodes")
 
 
 def list_stages(
@@ -90,7 +88,7 @@ def list_pending_stages(record: ClusterRecord) -> list[ChangeStage]:
     remaining = record.change.remaining if record.change else []
     remaining_kinds = {stage.kind for stage in remaining if stage.template is None}
     encrypts = record.config.kubernetes.encrypt_secrets
-    candidates = [_STRATEGY_POOLS, REWRITE_SECRETS] if encrypts else [_STRATEGY_POOLS]
+    candidates = [_ROLL_POOLS, REWRITE_SECRETS] if encrypts else [_ROLL_POOLS]
     if record.rotation and not record.rotation.unfinished:
         # A recovery has restored objects with former CAs. An unfinished rotation has its own command.
         candidates.insert(1, PUBLISH_CREDENTIALS)
@@ -133,7 +131,7 @@ def _add_pending_stages(upgrade: list[ChangeStage], pending: set[StageKind]) -> 
     """Return the stages of an upgrade, with those that an earlier change left pending around them."""
     before = [FINISH_CONTROL_PLANE] if StageKind.FINISH_CONTROL_PLANE in pending else []
     # Carry the pools' rollout over, so that it stays pending if this upgrade stops before it reaches them.
-    after = [_STRATEGY_POOLS] if _STRATEGY_POOLS.kind in pending else []
+    after = [_ROLL_POOLS] if _ROLL_POOLS.kind in pending else []
     return [*before, *upgrade, *after]
 
 
@@ -236,8 +234,8 @@ def _list_after_masters(
     if package:
         return [FINISH_CONTROL_PLANE, UPDATE_ADDONS, _upgrade_pools(package)]
     stages = [stage for stage in (FINISH_CONTROL_PLANE, UPDATE_ADDONS) if stage.kind in pending]
-    if replaces_workers or _STRATEGY_POOLS.kind in pending:
-        stages.append(_STRATEGY_POOLS)
+    if replaces_workers or _ROLL_POOLS.kind in pending:
+        stages.append(_ROLL_POOLS)
     return stages
 
 

@@ -54,7 +54,11 @@ def retain_workers(memory: Memory) -> Memory:
     joined = tuple(id_ for id_ in memory.joined if id_ in workers)
     # Keep `first_spec`: it is the only record of the spec of machines that have no spec tag.
     pools = {
-        name: PoolMemory(first_spec=pool.first_spec, accepted=pool.accepted)
+        name: PoolMemory(
+            first_spec=pool.first_spec,
+            accepted=pool.accepted,
+            baseline=pool.baseline and pool.baseline.after_recovery(),
+        )
         for name, pool in (memory.pools or {}).items()
     }
     # A held machine is started again only if its last start has failed.

@@ -105,6 +105,7 @@ def _pool_memory(
         # No machine was launched from a refused spec.
         first_spec=before.first_spec or ("" if observed.is_refused else pool_digest(pool.spec)),
         first_marks=before.first_marks or pool.spec.marks.text,
+        baseline=before.baseline,
         size=before.size if pool.spec.autoscaling else None,
         size_limit=limit,
         machines=machines,

@@ -1,7 +1,7 @@
 """Which machines of a pool are outdated, which of them a rollout replaces, and when it gives up.
 
-A pool with a `strategy` replaces all outdated machines. Any other pool replaces only those with another
-version, and only in an upgrade. A rollout has no state of its own: it is derived from tags and attempts.
+A pool replaces the machines that an edit has outdated (`baseline.py`), and in an upgrade those with another
+version. A rollout has no state of its own: it is derived from tags and attempts.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -15,13 +15,14 @@ from wdrip.models.api.stored_objects import StoredObject
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.change_state.change import ChangePhase, ChangeStage, StageKind
 from wdrip.models.change_state.findings import Finding
-from wdrip.models.cluster.digests import DesiredSpecs, pool_digest
+from wdrip.models.cluster.digests import DesiredSpecs
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import MachineState, NodePoolState
 from wdrip.models.reconcile.memory import Attempt, KnownMachine, Memory, Outcome, PoolMemory, pool_group
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.control_plane import ControlPlane
-from wdrip.planning.pools.machines import classify_machines
+from wdrip.planning.pools.baseline import is_enforced, list_missed
+from wdrip.planning.pools.machines import classify_machines, find_replacements
 
 MAX_FAILED_BATCHES = 2
 """A rollout stops after this many consecutive batches of failed machines. One may be due to a faulty host."""
@@ -56,6 +57,8 @@ class Rollout:
     """The due machines that stay because of their local volumes or subscriptions."""
     cannot_launch: bool = False
     """True if it has stopped because its launches failed."""
+    kept: frozenset[str] = frozenset()
+    """Instance ids of the outdated machines that are not due. None of them can be a surge machine."""
 
     @property
     def is_active(self) -> bool:
@@ -66,19 +69,22 @@ def select_outdated(
     machines: Iterable[_Machine], spec: NodePoolSpec, pool_memory: PoolMemory, specs: DesiredSpecs | None
 ) -> list[_Machine]:
     """Return the machines whose spec is outdated. If `specs` is None, compare only the pool's fields."""
-    desired_digest = pool_digest(spec)
+    return [machine for machine in machines if list_missed(machine, spec, pool_memory, specs)]
 
-    def is_outdated(machine: MachineState | KnownMachine) -> bool:
-        # `machine.spec` is a tag that has, after a dot, the digest of the pool's spec at the launch.
-        tagged_digest = machine.spec.partition(".")[2]
-        # A machine without the tag is assumed to have the first spec that wdrip saw for the pool.
-        digest = tagged_digest or pool_memory.first_spec or desired_digest
-        is_in_removed_zone = spec.infra.zones and machine.zone_id not in spec.infra.zones
-        if digest != desired_digest or is_in_removed_zone:
-            return True
-        return specs is not None and specs.is_behind_cluster(machine.spec, spec)
 
-    return [machine for machine in machines if is_outdated(machine)]
+def is_outdated_by_edit(
+    machine: MachineState, spec: NodePoolSpec, pool_memory: PoolMemory, specs: DesiredSpecs | None
+) -> bool:
+    missed = list_missed(machine, spec, pool_memory, specs)
+    return any(is_enforced(requirement, spec, pool_memory.baseline) for requirement in missed)
+
+
+def waits_for_expiry(machine: MachineState, spec: NodePoolSpec) -> bool:
+    """True if a rollout leaves the machine out until its subscription ends.
+
+    That can take years. Only a user who has set a `strategy` is asked to act, and has changes wait for it.
+    """
+    return spec.strategy is None and machine.subscribed_until is not None
 
 
 def is_upgrade_stage(stage: ChangeStage | None) -> bool:
@@ -90,12 +96,12 @@ def select_replaced(
     machines: Iterable[MachineState],
     spec: NodePoolSpec,
     pool_memory: PoolMemory,
-    specs: DesiredSpecs,
+    specs: DesiredSpecs | None,
     stage: ChangeStage | None,
 ) -> list[MachineState]:
     """Return the machines of a pool that are replaced during `stage`, or outside a change if it is None.
 
-    The plan, the preflight checks and the rollout all use this rule.
+    The plan, the preflight checks and the rollout all use this rule. For `specs`, see `select_outdated`.
     """
     if stage is not None and stage.kind is not StageKind.ROLL_POOLS:
         # The control plane is not ready for new worker nodes yet.
@@ -103,11 +109,13 @@ def select_replaced(
     if spec.size_limit == 0:
         # Its machines get no replacement, so one that is held for its data must not delay a change.
         return []
-    if spec.strategy is not None:
-        return select_outdated(machines, spec, pool_memory, specs)
-    if not is_upgrade_stage(stage):
-        return []
-    return [machine for machine in machines if specs.is_behind_version(machine.spec)]
+
+    def is_replaced(machine: MachineState) -> bool:
+        if specs and is_upgrade_stage(stage) and specs.is_behind_version(machine.spec):
+            return True
+        return is_outdated_by_edit(machine, spec, pool_memory, specs) and not waits_for_expiry(machine, spec)
+
+    return list(filter(is_replaced, machines))
 
 
 def find_outdated(plane: ControlPlane, pool: NodePoolState) -> list[MachineState]:
@@ -154,7 +162,14 @@ def find_rollout(plane: ControlPlane, pool: NodePoolState) -> Rollout:
         launch_failed=_has_last_launch_failed(attempts),
         held=held,
         cannot_launch=bool(_why_launches_fail(attempts)),
+        kept=_find_kept(plane, pool, due),
     )
+
+
+def _find_kept(plane: ControlPlane, pool: NodePoolState, due: Sequence[MachineState]) -> frozenset[str]:
+    replacements = find_replacements(plane, classify_machines(plane, pool.name)).values()
+    outdated = frozenset(machine.instance_id for machine in find_outdated(plane, pool))
+    return outdated.difference(machine.instance_id for machine in (*due, *replacements))
 
 
 def _group_failed_removals(
@@ -234,14 +249,15 @@ def find_due(plane: ControlPlane, pool: NodePoolState) -> list[MachineState]:
         return []
     machines = plane.machines_by_pool.get(pool.name, ())
     memory = _read_memory(plane, pool)
-    if pool.spec.strategy and record.change and record.change.phase is ChangePhase.STOPPED:
+    if record.change and record.change.phase is ChangePhase.STOPPED:
         # Only edits of the pool count: the user decides whether to resume the change or to roll it back.
-        return select_outdated(machines, pool.spec, memory, None)
+        specs = None
     return select_replaced(machines, pool.spec, memory, specs, record.change.stage if record.change else None)
 
 
 def _lacks_last_machine(plane: ControlPlane, pool: NodePoolState) -> bool:
     """True if the rollout has removed machines from the pool, and not all replacements have joined yet."""
+    # Without a `strategy`, no machine is removed before its replacement is Ready.
     if plane.record is None or pool.spec.strategy is None or pool.deleting:
         return False
     machines = classify_machines(plane, pool.name)

@@ -195,9 +195,14 @@ def select_staying(context: PoolContext, machines: Iterable[MachineState]) -> li
     return [machine for machine in machines if machine.instance_id not in due]
 
 
+def select_up_to_date(context: PoolContext, machines: Iterable[MachineState]) -> list[MachineState]:
+    staying = select_staying(context, machines)
+    return [machine for machine in staying if machine.instance_id not in context.rollout.kept]
+
+
 def _list_newest(context: PoolContext, number: int) -> list[MachineState]:
-    """Return the `number` newest Ready machines that are not being replaced, oldest first."""
-    staying = select_staying(context, context.machines.ready)
+    """Return the `number` newest Ready machines that are up to date, oldest first."""
+    staying = select_up_to_date(context, context.machines.ready)
     staying.sort(key=lambda machine: (machine.created, machine.instance_id))
     return staying[-number:] if number > 0 else []
 

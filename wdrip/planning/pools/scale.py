@@ -309,7 +309,7 @@ def _count_allowed_surge(context: PoolContext) -> int:
     # More than maxSurge may exist: after a failed launch, even a pool with `maxSurge: 0` launches one.
     launched = len(find_replacements(context.plane, context.machines))
     # Only up-to-date machines can be surge machines: one of an earlier spec may never have been checked.
-    up_to_date = len(rollout.select_staying(context, context.machines.active))
+    up_to_date = len(rollout.select_up_to_date(context, context.machines.active))
     return min(max(max_surge, launched), up_to_date)
 
 

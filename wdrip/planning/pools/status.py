@@ -14,6 +14,7 @@ from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.pools.backoff import REMOVAL_BACKOFF
 from wdrip.planning.pools.drain import BlockedPod
+from wdrip.planning.pools.kept import explain_kept
 from wdrip.planning.pools.machines import PoolMachines, classify_machines
 from wdrip.planning.pools.outdated import find_outdated, find_rollout
 from wdrip.planning.pools.scale import wait_if_protected
@@ -58,6 +59,9 @@ def pool_status(
         conditions.append(_unplaced_condition(scaling))
     if risk := describe_risk(pool, facts):
         conditions.append(_true_condition(ConditionType.LOCAL_VOLUMES_AT_RISK, Reason.SPOT_INSTANCE, risk))
+    if kept := explain_kept(plane, pool):
+        conditions.append(_true_condition(ConditionType.MACHINES_OUTDATED, kept.reason, kept.message))
+        message = message or kept.message
     conditions += _transient_conditions(plane, pool, refused)
     return NodePoolStatus(
         observed_generation=pool.generation,

@@ -22,7 +22,7 @@ def pair_replacements(context: PoolContext) -> list[tuple[MachineState, MachineS
     An interrupted launch does not record which machine it replaces. The newest machines above the pool's size
     are therefore paired with the remaining outdated ones, in the same zone if possible.
     """
-    outdated = {machine.instance_id for machine in context.rollout.due}
+    outdated = {machine.instance_id for machine in context.rollout.due} | context.rollout.kept
     unpaired = {machine.instance_id: machine for machine in context.rollout.replaceable}
     new_machines = {
         machine.instance_id: machine

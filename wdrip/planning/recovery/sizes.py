@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Any
 
-from wdrip.models.api.stored_objects import StoredObject, StoredObjects, desired_capacity, explicit_capacity
+from wdrip.models.api.stored_objects import StoredObject, StoredObjects, desired_capacity
 from wdrip.models.recovery.plan import Size, Sizes, SizesChoice
 
 Json = dict[str, Any]
@@ -236,14 +236,10 @@ def _plan_pool(restored: Json, target: _PoolTarget) -> _PoolChange:
 def _patch_to_match(spec: Json, wanted: Json) -> Json:
     """Return the patch that sets the size, autoscaling bounds and deletion protection of `wanted`.
 
-    A pool with a `strategy` replaces outdated machines, so it also gets the machine settings of `wanted`.
+    The pool also gets the machine settings of `wanted`, because the backup's would outdate its machines.
     """
-    changes: Json = {}
-    if "strategy" in spec or "strategy" in wanted:
-        keys = ("strategy", "infra", "kubeletArguments", "setup")
-        changes = _merge_patch({key: spec.get(key) for key in keys}, {key: wanted.get(key) for key in keys})
-    elif explicit_capacity(spec) != explicit_capacity(wanted):
-        changes["infra"] = {"desiredCapacity": explicit_capacity(wanted)}
+    keys = ("strategy", "infra", "kubeletArguments", "setup")
+    changes = _merge_patch({key: spec.get(key) for key in keys}, {key: wanted.get(key) for key in keys})
     for key in ("autoscaling", "deletionProtection"):
         if spec.get(key) != wanted.get(key):
             changes[key] = wanted.get(key)

@@ -99,7 +99,7 @@ def test_restored_spec_neither_begins_nor_resumes_a_rollout() -> None:
     assert patch({"strategy": {}}, {"strategy": {}}) == made_from
     assert patch({"strategy": {}}, {}) == {**made_from, "strategy": None}
     assert patch({}, {"strategy": {}}) == {**made_from, "strategy": {}}
-    assert patch({}, {}) == sized(3)
+    assert patch({}, {}) == made_from
 
 
 def test_a_pool_that_was_being_deleted_at_the_backup_and_was_made_again_keeps_its_machines() -> None:

@@ -129,6 +129,8 @@ class BillingLoop(SharedLoop):
 class BillingStage(WorkloadStage):
     """A `WorkloadStage` whose pool may consist of spot instances."""
 
+    names_strategy = True
+    """Only a pool with a `strategy` holds an outdated subscription, as the rules here expect."""
     spot: Json | None = None
     cut_off: list[str] = field(default_factory=list)
     """The pods that were still running when ECS released their machine."""

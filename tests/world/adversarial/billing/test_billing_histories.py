@@ -90,6 +90,21 @@ def test_rollout_buys_no_replacement_for_a_subscription() -> None:
         assert (stage.outdated(), held(stage), len(stage.cluster.bought)) == ([first], [first.id], 1)
 
 
+def test_default_rollout_leaves_a_subscription_alone_until_it_is_converted() -> None:
+    with BillingStage(1, 2, workloads=(WEB,)) as stage:
+        stage.names_strategy = False
+        first = stage.cluster.workers(POOL)[0]
+        stage.loop.stalls.outdated = lambda: [one.id for one in stage.outdated() if not one.subscribed_until]
+        settle(stage, Converts(0, 1), EditsPool(100))
+        assert (stage.outdated(), held(stage), len(stage.cluster.bought)) == ([first], [], 1)
+        (warning,) = (one for one in stage.loop.memory.obstacles if "outdated" in one.message)
+        assert (warning.reason, warning.serious) == (Reason.SUBSCRIBED, False)
+        assert first.id in warning.message
+        first.subscribed_until = None
+        stage.run(2 * A_WHILE)
+        assert (stage.outdated(), len(stage.cluster.bought)) == ([], 2)
+
+
 @pytest.mark.parametrize("which", [0, 3])
 def test_broken_subscription_is_replaced_and_held(which: int) -> None:
     with BillingStage(3, 1) as stage:

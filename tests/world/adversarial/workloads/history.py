@@ -37,6 +37,8 @@ class WorkloadStage(SharedStage):
 
     workloads: tuple[Workload, ...] = ()
     edits: int = 0
+    names_strategy = False
+    """True if edits write the pool's `strategy` even if it is the default."""
     obstructed: bool = False
     """True once something has happened for which a rollout may stop."""
     has_lost_room: bool = False
@@ -80,8 +82,8 @@ class WorkloadStage(SharedStage):
 
     def is_disturbed(self, group: str) -> bool:
         """See `SharedStage`. A refused edit or a stopped rollout keeps a pool short with all its machines."""
-        spec = self.cluster.manifests[POOL]
-        may_stop = group == POOL and (self.obstructed or ("strategy" in spec and self._has_blocker()))
+        rolls = self.edits > 0 or "strategy" in self.cluster.manifests[POOL]
+        may_stop = group == POOL and (self.obstructed or (rolls and self._has_blocker()))
         return may_stop or super().is_disturbed(group)
 
     def outdated(self) -> list[Host]:
@@ -244,7 +246,7 @@ class WorkloadStage(SharedStage):
 
 @dataclass(frozen=True)
 class EditsPool(Event):
-    """`kubectl edit nodepool`: a strategy, and a spec that only new machines can have."""
+    """`kubectl edit nodepool`: a spec that outdates the machines, and a strategy other than the default."""
 
     surge: int | str = 1
     unavailable: int | str = 0
@@ -259,7 +261,9 @@ class EditsPool(Event):
         stage.has_lost_room |= bool(drains_first and is_rolling and self.cpu < before["infra"]["cpu"])
         strategy = {"maxSurge": self.surge, "maxUnavailable": self.unavailable}
         arguments = {"max-pods": str(100 + stage.edits)}
-        stage.patch_pool({"infra": {"cpu": self.cpu}, "strategy": strategy, "kubeletArguments": arguments})
+        is_default = (self.surge, self.unavailable) == (1, 0) and not limits and not stage.names_strategy
+        patch = {"infra": {"cpu": self.cpu}, "kubeletArguments": arguments}
+        stage.patch_pool(patch if is_default else patch | {"strategy": strategy})
         stage.judge.note_edit()
 
 

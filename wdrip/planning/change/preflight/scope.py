@@ -53,7 +53,7 @@ class Scope:
 
     @property
     def all_pools(self) -> bool:
-        """True if the change also applies to pools without a `strategy`, because it switches the package."""
+        """True if the change applies even to pools that have opted out, because it switches the package."""
         return any(is_upgrade_stage(stage) for stage, _ in self.rollouts.stages)
 
     @property

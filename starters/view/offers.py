@@ -10,7 +10,6 @@ from wdrip.models.base.text import abbreviate_list
 from wdrip.models.cluster.reference import ClusterRef
 from wdrip.models.recovery.plan import (
     ALLOW_SHARED_RESOURCES,
-    ENCRYPT_SECRETS,
     Offer,
     RecoveryPlan,
     Size,
@@ -162,11 +161,6 @@ def describe_differences(plan: RecoveryPlan) -> list[str]:
         lines.append(
             f"{difference.setting}: {difference.at_backup} at the backup, {difference.now} now; {outcome}"
         )
-        if difference.setting == ENCRYPT_SECRETS and not difference.from_backup:
-            lines.append(
-                "restored Secrets are encrypted when they are next written; to encrypt all now: "
-                "`kubectl get secrets -A -o json | kubectl replace -f -`"
-            )
     return lines
 
 

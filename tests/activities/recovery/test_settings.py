@@ -56,7 +56,8 @@ def test_secrets_are_encrypted_if_the_backup_or_the_target_has_it(
     path = api_server_of(recovery, task).get("encryption-provider-config")
     assert plan.apply_settings(recovery.record).config.kubernetes.encrypt_secrets == (old or new)
     assert ("kubernetes.encryptSecrets" in describe_plan(plan)) == (old != new)
-    assert ("kubectl replace" in describe_plan(plan)) == (new and not old)
+    follow_up = [stage.kind for stage in plan.settings.follow_up] if plan.settings else []
+    assert ("RewriteSecrets" in follow_up) == (new and not old)
     if not old and not new:
         assert path is None
         assert not any(b"EncryptionConfiguration" in file for file in files.values())

@@ -196,7 +196,7 @@ def test_secrets_stay_readable_in_every_phase_and_a_stopped_encryption_stays_off
     recovery.store("c1").write_entry(backup(NEWEST, V36, size=recovery.store("c1").entry(NEWEST).size))
     plan = make_offer(recovery)
     recovered, encrypts = plan.apply_settings(record), outcome == "encrypts"
-    assert recovered.config.kubernetes.encrypt_secrets == encrypts
+    assert recovered.config.kubernetes.encrypt_secrets is (encrypts or None)
     assert recovered.transition == (Transition(reads_encrypted=True) if outcome == "reads" else None)
     assert follow_up(plan) == [StageKind.REWRITE_SECRETS] * encrypts
 

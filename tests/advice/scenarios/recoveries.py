@@ -40,12 +40,6 @@ SCENARIOS: dict[tuple[str, str], tuple[int, list[str]]] = {
             _RECOVERY + "an_older_state_that_yes_does_not_cover_is_approved",
         ],
     ),
-    ("starters/view/offers.py", "kubectl replace"): (
-        1,
-        [
-            "tests/e2e/test_change_actions.py::test_the_command_in_a_recovery_offer_encrypts_the_restored_secrets"
-        ],
-    ),
     ("wdrip/models/objects/reports.py", "wdrip restore"): (1, [_SHARED_RESTORE]),
     ("wdrip/models/recovery/plan.py", "wdrip pause"): (
         1,

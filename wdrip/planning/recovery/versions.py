@@ -110,16 +110,17 @@ def plan_settings(
     packages: the names of the add-on packages in the bucket.
     """
     source = _choose_settings_source(chosen, at_backup)
-    settings = merge_settings(
-        chosen, source, encrypted=was_encrypting(at_backup, has_key=has_key), packages=packages
-    )
+    was_encrypted = was_encrypting(at_backup, has_key=has_key)
+    settings = merge_settings(chosen, source, encrypted=was_encrypted, packages=packages)
     encrypts = bool(settings.kubernetes.encrypt_secrets)
     # An unfinished change may have encrypted some Secrets, so the API server must be able to read them.
     template = _plan_template(record, chosen, source, reads_encrypted=has_key and not encrypts)
     settings = settings.model_copy(update={"template": template})
 
     restored_template = _template_with_restored_kubelet(settings.applied_to(record), at_backup)
-    stages = _list_pending_stages(chosen, at_backup, encrypted=encrypts)
+    stages = _list_pending_stages(chosen, at_backup)
+    if encrypts and (not was_encrypted or _has_pending_stage(at_backup, REWRITE_SECRETS.kind)):
+        stages = (*stages, REWRITE_SECRETS)
     # Rewrite the restored ConfigMaps first if their kubelet settings differ, or an upgrade must be finished.
     if restored_template is not None or FINISH_CONTROL_PLANE in stages:
         stages = (_WRITE_CONFIG, *stages)
@@ -220,13 +221,10 @@ def _list_possibly_applied_configs(record: ClusterRecord) -> list[ClusterConfig]
     return [template.config for template in templates if template and template.config]
 
 
-def _list_pending_stages(
-    chosen: ClusterRecord, at_backup: ClusterRecord, *, encrypted: bool
-) -> tuple[ChangeStage, ...]:
+def _list_pending_stages(chosen: ClusterRecord, at_backup: ClusterRecord) -> tuple[ChangeStage, ...]:
     """Return the stages that must run on the restored data, because the backup was taken before them.
 
     chosen: the cluster's record with the package that the recovery installs.
-    encrypted: the recovered cluster encrypts its Secrets at rest.
     """
     stages: list[ChangeStage] = []
     predates_upgrade = minor(at_backup.kubernetes_version) < minor(chosen.kubernetes_version)
@@ -234,11 +232,6 @@ def _list_pending_stages(
         stages += [FINISH_CONTROL_PLANE, UPDATE_ADDONS]
     if _may_mix_proxy_modes(chosen, at_backup):
         stages.append(SETTLE_PROXY_MODE)
-
-    predates_encryption = chosen.change is not None and not at_backup.config.kubernetes.encrypt_secrets
-    has_plain_secrets = predates_encryption or _has_pending_stage(at_backup, REWRITE_SECRETS.kind)
-    if encrypted and has_plain_secrets:
-        stages.append(REWRITE_SECRETS)
     return tuple(stages)
 
 

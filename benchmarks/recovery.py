@@ -51,7 +51,8 @@ def _time_defaults(folder: Path) -> float:
 
 def _time_both(folder: Path, megabytes: int) -> tuple[float, float]:
     snapshot = folder / "snapshot.db"
-    with running(folder, _SETTINGS) as cluster:
+    # The script restores this cluster's snapshot, has no key for its Secrets, and writes no audit log.
+    with running(folder, _SETTINGS, safe_defaults=False) as cluster:
         _fill(cluster, megabytes * 10**6 // _OBJECT_BYTES)
         _download_backup(cluster, snapshot)
         recovery = time_recovery(cluster)

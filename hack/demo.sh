@@ -51,8 +51,6 @@ kubernetes:
   name: kubernetes
   version: 1.37.3
   kubeadmToken: ${TOKEN}
-  encryptSecrets: true
-  reserveResources: true
 etcd:
   name: etcd
   version: v3.7.4

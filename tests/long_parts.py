@@ -94,6 +94,9 @@ PARTS = {
     "second-computer": Part(
         "a recovery with nothing but ~/.wdrip/config", 5, _e2e("second_computer"), (NEWEST_VERSION,)
     ),
+    "safe-defaults": Part(
+        "the guide's file is safe, and a cluster of 0.6.0 becomes so", 20, _e2e("safe_defaults"), _BOTH
+    ),
     "node-setup": Part("own files and commands, their rollout and recovery", 20, _e2e("node_setup"), _BOTH),
     "spot": Part("reclaimed spot instances, and the fallback", 25, _e2e("spot"), _BOTH),
     "recovery": Part("recovery in place and onto another cluster", 25, _e2e("recovery")),

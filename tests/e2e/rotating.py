@@ -22,7 +22,6 @@ from wdrip.models.change_state.change import Change, ChangePhase
 from wdrip.models.cluster.record import ClusterRecord
 
 CHANGE_SECONDS = 900
-ENCRYPTION = "  encryptSecrets: true\n"
 BACKUPS = "backup: {intervalSeconds: 86400, keep: 50}\n"
 """No scheduled backup interferes, and the first one outlasts those of the rotation."""
 

@@ -84,7 +84,7 @@ class Run:
 @pytest.fixture(scope="module")
 def run(stack, tmp_path_factory):
     folder = tmp_path_factory.mktemp(NAME)
-    with serving_cluster(stack, folder, NAME) as cluster:
+    with serving_cluster(stack, folder, NAME, kubernetes="  encryptSecrets: false\n") as cluster:
         for secret in ("older", "changing"):
             cluster.kubectl("create", "secret", "generic", secret, f"--from-literal=password={PASSWORD}")
         run = Run(cluster, SecretsWriter(cluster.kubeconfig), admitted_before=cluster.admits(STRANGER))

@@ -33,7 +33,7 @@ def cluster(stack, tmp_path_factory):
     build = ("build", "--kubernetes", NEWEST_VERSION, "--upload", "--extract", "kubectl", str(kubectl))
     stack.wdrip(*build, seconds=1800)
     config = ExampleConfig(stack, folder).write(NAME)
-    text = with_version(config.read_text(), NEWEST_VERSION, "  encryptSecrets: true\n")
+    text = with_version(config.read_text(), NEWEST_VERSION)
     config.write_text(f"{text}backup: {{intervalSeconds: 86400}}\n")
     stack.wdrip("create", "--wait", "--config", str(config))
     stack.wdrip("get", "-r", "kubeconfig", "-n", NAME, "-w", str(kubeconfig))

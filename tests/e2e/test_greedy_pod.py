@@ -60,7 +60,7 @@ def create(stack, folder, name, version, *, reserve):
         "build", "--kubernetes", version, "--upload", "--extract", "kubectl", str(kubectl), seconds=1800
     )
     config = ExampleConfig(stack, folder).write(name)
-    text = with_version(config.read_text(), version, "  reserveResources: true\n" if reserve else "")
+    text = with_version(config.read_text(), version, "" if reserve else "  reserveResources: false\n")
     config.write_text(text.replace("ecs.c6.xlarge", INSTANCE_TYPE))
     stack.wdrip("create", "--wait", "--config", str(config))
     stack.wdrip("get", "-r", "kubeconfig", "-n", name, "-w", str(kubeconfig))
@@ -139,9 +139,9 @@ def why_ended(cluster):
 @pytest.mark.parametrize(
     ("version", "reserve"),
     [(NEWEST_VERSION, True), (NEWEST_VERSION, False), (OLDEST_VERSION, True)],
-    ids=["with-the-key", "without-the-key", "with-the-key-on-the-oldest-version"],
+    ids=["reserved", "not-reserved", "reserved-on-the-oldest-version"],
 )
-def test_the_master_recovers_and_with_the_key_it_keeps_answering(stack, tmp_path, version, reserve):
+def test_the_master_recovers_and_with_a_reservation_it_keeps_answering(stack, tmp_path, version, reserve):
     name = f"greedy-{version.split('.')[1]}-{'on' if reserve else 'off'}"
     cluster = create(stack, tmp_path, name, version, reserve=reserve)
     (master,) = cluster.masters()

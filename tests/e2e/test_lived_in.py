@@ -21,7 +21,7 @@ from tests.e2e.neighbours import (
 )
 from tests.e2e.serving import back_up, serving_cluster
 from tests.e2e.stack import Stack
-from tests.world.examples import with_version
+from tests.world.examples import with_version, without_safe_defaults
 from wdrip import names
 from wdrip.package import NEWEST_VERSION
 
@@ -35,9 +35,7 @@ RULES = "validatingwebhookconfigurations,validatingadmissionpolicies,validatinga
 @pytest.fixture(scope="module")
 def lived_in(stack: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[LiveCluster]:
     """One master and one worker, which serves the webhook."""
-    with serving_cluster(
-        stack, tmp_path_factory.mktemp(OLD), OLD, kubernetes="  encryptSecrets: true\n"
-    ) as cluster:
+    with serving_cluster(stack, tmp_path_factory.mktemp(OLD), OLD) as cluster:
         cluster.kubectl("create", "secret", "generic", "hidden", f"--from-literal=word={WORD}")
         cluster.kubectl(
             "-n", "kube-system", "patch", "configmap", "kubeadm-config", "--patch", '{"immutable": true}'
@@ -105,10 +103,10 @@ def test_it_is_recovered_in_place_with_its_rules_in_force(
 
 @pytest.fixture(scope="module")
 def copy(lived_in: LiveCluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[LiveCluster]:
-    """An empty cluster that does not encrypt its Secrets."""
+    """An empty cluster without the safe defaults: it does not encrypt its Secrets."""
     stack, folder = lived_in.stack, tmp_path_factory.mktemp(NEW)
     config = ExampleConfig(stack, folder).write(NEW)
-    config.write_text(with_version(config.read_text(), NEWEST_VERSION))
+    config.write_text(without_safe_defaults(with_version(config.read_text(), NEWEST_VERSION)))
     stack.wdrip("create", "--wait", "--config", str(config))
     stack.wdrip("get", "-r", "kubeconfig", "-n", NEW, "-w", str(folder / "config.txt"))
     yield LiveCluster(stack, folder / "config.txt", NEW, lived_in.program)

@@ -91,11 +91,13 @@ def test_a_pod_is_resized_in_place_and_sees_its_new_limit(basics: LiveCluster) -
 
 
 def test_stored_backup_reveals_no_secret(basics: LiveCluster) -> None:
-    basics.kubectl("create", "secret", "generic", "hidden", "--from-literal=word=only-for-the-cluster")
+    basics.kubectl("create", "configmap", "hidden", "--from-literal=word=only-for-the-cluster")
+    basics.kubectl("create", "secret", "generic", "hidden", "--from-literal=word=encrypted-in-etcd")
     date, file = back_up(basics), basics.kubeconfig.with_name("snapshot.db")
     stored = Bucket(basics.stack.provider).get(names.backup_key(NAME, date))
     basics.stack.wdrip("backup", "download", NAME, "--backup", date, "-w", str(file))
     assert b"only-for-the-cluster" in file.read_bytes()
+    assert b"encrypted-in-etcd" not in file.read_bytes()
     assert stored
     assert b"only-for-the-cluster" not in stored
 

@@ -10,9 +10,11 @@ import pytest
 
 from tests.e2e.conftest import ExampleConfig
 from tests.e2e.leftovers import assert_nothing_left
-from tests.e2e.live_cluster import answered
+from tests.e2e.live_cluster import LiveCluster, answered
+from tests.e2e.protections import assert_protected
+from tests.e2e.rotating import create_secret
 from tests.e2e.stack import Output, Stack
-from tests.world.examples import NODE_POOL
+from tests.world.examples import NODE_POOL, without_safe_defaults
 from wdrip import names
 from wdrip.clients.ecs import EcsClient
 from wdrip.clients.oss import Bucket
@@ -152,7 +154,9 @@ class Cluster:
 
 def create(stack: Stack, name: str, folder: Path) -> Cluster:
     config = ExampleConfig(stack, folder).write(name)
-    config.write_text(config.read_text() + POLICY)
+    # The recovery onto another cluster then takes a backup without the safe defaults to a cluster with them.
+    text = without_safe_defaults(config.read_text()) if name == OLD else config.read_text()
+    config.write_text(text + POLICY)
     stack.wdrip("create", "--wait", "--config", str(config))
     cluster = Cluster(stack, name, folder)
     cluster.log_in()
@@ -294,5 +298,10 @@ def test_recovery_onto_another_cluster_survives_crashes(
     stack.until(lambda: not new.instances(names.ROLE_RETIRED), 120, "the old machines to be gone")
     assert new.instances(names.ROLE_MASTER).isdisjoint(first)
     assert new.instances(names.ROLE_COMING) == set()
+    live = LiveCluster(stack, new._kubeconfig, NEW)
+    # The recovery encrypts the restored Secrets last.
+    live.await_status(0)
+    create_secret(live, "afterwards")
+    assert_protected(live, "afterwards")
     stack.wdrip("delete", "-n", NEW, "--delete-backups", "--yes", "--wait")
     assert_nothing_left(stack, NEW)

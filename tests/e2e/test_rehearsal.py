@@ -29,7 +29,6 @@ GATE = "SidecarContainers"
 
 
 _SETTINGS = """\
-  encryptSecrets: true
   oidc: {issuerUrl: "https://login.example", clientId: wdrip}
   auditPolicy: {apiVersion: audit.k8s.io/v1, kind: Policy, rules: [{level: Metadata}]}
 """

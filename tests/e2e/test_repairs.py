@@ -24,7 +24,7 @@ NAME = "repaired"
 @pytest.fixture(scope="module")
 def cluster(stack: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[LiveCluster]:
     folder = tmp_path_factory.mktemp(NAME)
-    with serving_cluster(stack, folder, NAME, kubernetes="  encryptSecrets: true\n") as found:
+    with serving_cluster(stack, folder, NAME) as found:
         found.kubectl("create", "secret", "generic", "hidden", "--from-literal=word=value")
         yield found
 

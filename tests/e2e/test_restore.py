@@ -50,7 +50,7 @@ def cluster(stack, tmp_path_factory):
         str(kubectl),
         seconds=1800,
     )
-    text = with_version(config.read_text(), NEWEST_VERSION, "  encryptSecrets: true\n")
+    text = with_version(config.read_text(), NEWEST_VERSION)
     config.write_text(f"{text}backup: {{intervalSeconds: 86400}}\n")
     stack.wdrip("create", "--wait", "--config", str(config))
     stack.wdrip("get", "-r", "kubeconfig", "-n", NAME, "-w", str(kubeconfig))

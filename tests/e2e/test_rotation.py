@@ -23,7 +23,6 @@ from tests.e2e.recording import await_recorded, delete_masters, start_recording
 from tests.e2e.rotating import (
     BACKUPS,
     CHANGE_SECONDS,
-    ENCRYPTION,
     assert_secret_is_readable,
     assert_secrets_have_key,
     await_change,
@@ -185,7 +184,7 @@ class Run:
 @pytest.fixture(scope="module")
 def run(stack, tmp_path_factory):
     stack.wdrip("build", "--addon", "metrics-server", "--upload", seconds=1200)
-    options = {"kubernetes": ENCRYPTION, "addons": "metricsServer: true, ", "settings": BACKUPS}
+    options = {"addons": "metricsServer: true, ", "settings": BACKUPS}
     with serving_cluster(stack, tmp_path_factory.mktemp(NAME), NAME, **options) as cluster:
         yield prepare(cluster)
         print_state(cluster)
@@ -440,7 +439,7 @@ def test_recovery_removes_the_old_cas_from_the_restored_objects(recovered):
 def test_recovery_onto_another_cluster_takes_the_newest_credentials_of_the_source(recovered, tmp_path):
     source, stack = recovered.cluster, recovered.cluster.stack
     config, kubeconfig = ExampleConfig(stack, tmp_path).write("target"), tmp_path / "config.txt"
-    config.write_text(with_version(config.read_text(), NEWEST_VERSION, ENCRYPTION))
+    config.write_text(with_version(config.read_text(), NEWEST_VERSION))
     stack.wdrip("create", "--wait", "--config", str(config))
     stack.wdrip("get", "-r", "kubeconfig", "-n", "target", "-w", str(kubeconfig))
     target = LiveCluster(stack, kubeconfig, "target", source.program)

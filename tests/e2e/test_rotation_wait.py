@@ -13,7 +13,6 @@ from tests.e2e.recording import await_recorded, delete_masters, start_recording
 from tests.e2e.rotating import (
     BACKUPS,
     CHANGE_SECONDS,
-    ENCRYPTION,
     assert_secret_is_readable,
     assert_secrets_have_key,
     await_change,
@@ -52,7 +51,7 @@ done
 @pytest.fixture(scope="module")
 def cluster(stack, tmp_path_factory):
     """One master and one worker node."""
-    options = {"version": VERSION, "kubernetes": ENCRYPTION, "settings": BACKUPS}
+    options = {"version": VERSION, "settings": BACKUPS}
     with serving_cluster(stack, tmp_path_factory.mktemp(NAME), NAME, **options) as created:
         yield created
         print_state(created)

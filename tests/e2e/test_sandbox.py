@@ -119,7 +119,7 @@ def backups(request, stack: Stack, tmp_path_factory: pytest.TempPathFactory) -> 
         "build", "--kubernetes", request.param, "--upload", "--extract", "kubectl", str(kubectl), seconds=1800
     )
     config = ExampleConfig(stack, folder).write(name)
-    text = with_version(config.read_text(), request.param, "  encryptSecrets: true\n")
+    text = with_version(config.read_text(), request.param)
     config.write_text(f"{text}backup: {{intervalSeconds: 86400, keep: 10}}\n")
     stack.wdrip("create", "--wait", "--config", str(config))
     stack.wdrip("get", "-r", "kubeconfig", "-n", name, "-w", str(kubeconfig))

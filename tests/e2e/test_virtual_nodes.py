@@ -52,7 +52,7 @@ def cluster(stack, tmp_path_factory) -> Iterator[LiveCluster]:
     build = ("build", "--kubernetes", NEWEST_VERSION, "--upload", "--extract", "kubectl", str(kubectl))
     stack.wdrip(*build, seconds=1800)
     config = ExampleConfig(stack, folder).write(NAME)
-    config.write_text(with_version(config.read_text(), NEWEST_VERSION, "  reserveResources: true\n"))
+    config.write_text(with_version(config.read_text(), NEWEST_VERSION))
     stack.wdrip("create", "--wait", "--config", str(config), seconds=JOINED_SECONDS)
     stack.wdrip("get", "-r", "kubeconfig", "-n", NAME, "-w", str(kubeconfig))
     cluster = LiveCluster(stack, kubeconfig, NAME, kubectl)

@@ -83,6 +83,13 @@ def example_yaml(name: str, token: str) -> str:
     )
 
 
+def without_safe_defaults(config: str) -> str:
+    """Return the example config.yaml with what a cluster of 0.6.0 lacked turned off."""
+    keys = "".join(f"  {key}: false\n" for key in ("encryptSecrets", "auditLog", "reserveResources"))
+    config = config.replace("\nkubernetes:\n", f"\nkubernetes:\n{keys}")
+    return config.replace("\niaas:\n", "\niaas:\n  encryptDisks: false\n")
+
+
 NEW_IMAGE = "aliyun_3_x64_20G_alibase_20260513.vhd"
 
 

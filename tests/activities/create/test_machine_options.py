@@ -15,7 +15,9 @@ from tests.localcloud.running import wait_until
 from tests.world.networks import IN_VPC, config_with
 from wdrip import names
 from wdrip.clients.credentials.policy import least_policy, with_optional_actions
+from wdrip.clients.ecs_options import MachineOptions
 from wdrip.errors import InvalidInput, PermanentError
+from wdrip.models.api.node_pool import NodePoolSpec
 from wdrip.models.change_state.template import Template
 from wdrip.planning.change.differences import with_value
 
@@ -26,6 +28,7 @@ DISK = {
     "encrypted": True,
     "kmsKeyId": "key-1",
 }
+PLAIN = {"size": "40G", "type": "cloud_essd"}
 TAGS = {"team": "支付", "stage": "test"}
 IAAS = {"disk": DISK, "etcdDisk": DISK, "keyPairName": "ops", "resourceGroupId": "rg-1", "tags": TAGS}
 
@@ -75,6 +78,36 @@ def assert_has_options(local, master):
 
 def check(local, **iaas):
     return check_references(Candidate(config_with(iaas=iaas), local.provider, local.clients))
+
+
+@pytest.mark.parametrize(
+    ("iaas", "encrypted"),
+    [
+        ({}, [False, False]),
+        ({"encryptDisks": True}, [True, True]),
+        ({"encryptDisks": True, "disk": {**PLAIN, "encrypted": False}}, [False, True]),
+        ({"encryptDisks": True, "disk": {**PLAIN, "type": "cloud_efficiency"}}, [False, True]),
+    ],
+)
+def test_a_masters_disks_are_encrypted_by_default_where_ecs_can(local, run, create, iaas, encrypted):
+    record, ecs = (
+        create(iaas={"disk": PLAIN, "etcdDisk": PLAIN, **iaas}),
+        local.clients.ecs(local.provider.key),
+    )
+    instance_id = start_master(local, run, record)
+    assert wait_until(lambda: ecs.instance(instance_id).status == "Running")
+    disks = sorted(ecs.own_disks(instance_id), key=lambda disk: disk.use)
+    ecs.delete_instance(instance_id)
+    delete(local, run, record)
+    assert [disk.encrypted for disk in disks] == encrypted
+
+
+def test_a_pools_own_disks_follow_the_cluster_unless_they_say_otherwise():
+    data = [{**PLAIN, "mountPath": "/mnt/a"}, {**PLAIN, "mountPath": "/mnt/b", "encrypted": False}]
+    pool = NodePoolSpec.read({"infra": {"desiredCapacity": 1, "disk": PLAIN, "dataDisks": data}})
+    options = MachineOptions.of_worker(config_with(iaas={"encryptDisks": True}).iaas, pool.infra)
+    disks = options.system_disk(ZONE), *options.data_disks.values(), options.system_disk("cn-hongkong-d")
+    assert [disk.encrypted for disk in disks] == [True, True, False, False]
 
 
 def test_a_master_has_its_options_also_with_a_new_system_disk(local, master):

@@ -30,7 +30,7 @@ def plan_phases(
     present = record.config
     transition = record.transition or Transition()
     old_issuer, new_issuer = token_issuer(present), token_issuer(desired)
-    enables_encryption = desired.kubernetes.encrypt_secrets and not present.kubernetes.encrypt_secrets
+    enables_encryption = bool(desired.kubernetes.encrypt_secrets) and not present.kubernetes.encrypt_secrets
     if present.kubernetes.encrypt_secrets and not desired.kubernetes.encrypt_secrets:
         raise InvalidInput(
             _ENCRYPTION, "cannot be turned off: the stored Secrets are encrypted", "write true"

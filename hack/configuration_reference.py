@@ -22,6 +22,7 @@ as JSON Schema.
 | `WDRIP_CONTEXT` | name of the context, instead of `current-context` |
 | `ALIBABA_CLOUD_ACCESS_KEY_ID`, `ALIBABA_CLOUD_ACCESS_KEY_SECRET` | access key, instead of the provider's |
 | `TEMPORAL_ADDRESS`, `TEMPORAL_NAMESPACE` | Temporal server, instead of the file's |
+| `TEMPORAL_TLS` | `false` allows a connection without TLS to Temporal on another host |
 | `WDRIP_CACHE` | where machine images and packages are stored, instead of `~/.cache/wdrip` |
 | `WDRIP_DOWNLOAD_MIRROR` | base URL under which `wdrip build` finds `dl.k8s.io/…` and `github.com/…` |
 | `WDRIP_DEBUG` | `1` shows tracebacks |

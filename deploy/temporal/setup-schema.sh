@@ -12,9 +12,6 @@ port=${DB_PORT:-5432}
 schemas=${SCHEMA_DIR:-/etc/temporal/schema/postgresql/v12}
 # The tool reads the password from SQL_PASSWORD, so that it is not a process argument.
 export SQL_PASSWORD="$POSTGRES_PWD"
-if [ "$POSTGRES_PWD" = temporal ]; then
-  echo "warning: the database has the default password; to change it, see docs/reference/deployment/worker.md#docker-compose" >&2
-fi
 
 sql_tool() {
   database=$1

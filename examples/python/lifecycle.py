@@ -3,7 +3,8 @@
 Usage: python lifecycle.py PROVIDER CONFIG.json
 
 It needs the package `temporalio`, and nothing of wdrip. TEMPORAL_ADDRESS, TEMPORAL_NAMESPACE and Temporal's
-other environment variables select the server.
+other environment variables select the server. For the compose deployment, set TEMPORAL_CONFIG_FILE to
+~/.wdrip/temporal/client.toml.
 """
 
 import asyncio

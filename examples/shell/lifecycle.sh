@@ -4,6 +4,7 @@
 # Usage: lifecycle.sh PROVIDER CONFIG.json
 #
 # TEMPORAL_ADDRESS, TEMPORAL_NAMESPACE and Temporal's other environment variables select the server.
+# For the compose deployment, set TEMPORAL_CONFIG_FILE to ~/.wdrip/temporal/client.toml.
 set -euo pipefail
 
 provider=${1:?usage: lifecycle.sh PROVIDER CONFIG.json}

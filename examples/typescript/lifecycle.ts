@@ -2,12 +2,13 @@
 //
 // Usage: npm ci && npm run build && node dist/lifecycle.js PROVIDER CONFIG.json
 //
-// TEMPORAL_ADDRESS, TEMPORAL_NAMESPACE and TEMPORAL_API_KEY select the server.
+// TEMPORAL_ADDRESS, TEMPORAL_NAMESPACE and TEMPORAL_API_KEY select the server. For mutual TLS, set
+// TEMPORAL_TLS_SERVER_CA_CERT_PATH, TEMPORAL_TLS_CLIENT_CERT_PATH and TEMPORAL_TLS_CLIENT_KEY_PATH.
 
 import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Client, Connection, ServiceError, WithStartWorkflowOperation } from '@temporalio/client';
-import type { WorkflowHandle } from '@temporalio/client';
+import type { TLSConfig, WorkflowHandle } from '@temporalio/client';
 
 const TASK_QUEUE = 'wdrip';
 const REQUESTED_BY = 'the TypeScript example';
@@ -74,11 +75,21 @@ async function remove(cluster: WorkflowHandle, ref: ClusterRef): Promise<void> {
   await cluster.result();
 }
 
+function readTls(): TLSConfig | undefined {
+  const [ca, crt, key] = ['SERVER_CA_CERT', 'CLIENT_CERT', 'CLIENT_KEY'].map((name) => {
+    const path = process.env[`TEMPORAL_TLS_${name}_PATH`];
+    return path ? readFileSync(path) : undefined;
+  });
+  if (!ca && !crt) return undefined;
+  const serverNameOverride = process.env.TEMPORAL_TLS_SERVER_NAME;
+  return { serverNameOverride, serverRootCACertificate: ca, clientCertPair: crt && key && { crt, key } };
+}
+
 async function main(provider?: string, file?: string): Promise<void> {
   if (!provider || !file) throw new Error('usage: node dist/lifecycle.js PROVIDER CONFIG.json');
   const config: ClusterConfig = JSON.parse(readFileSync(file, 'utf8'));
-  const { TEMPORAL_ADDRESS = '127.0.0.1:7233', TEMPORAL_NAMESPACE = 'default', TEMPORAL_API_KEY } = process.env;
-  const connection = await Connection.connect({ address: TEMPORAL_ADDRESS, apiKey: TEMPORAL_API_KEY });
+  const { TEMPORAL_ADDRESS = 'localhost:7233', TEMPORAL_NAMESPACE = 'default', TEMPORAL_API_KEY } = process.env;
+  const connection = await Connection.connect({ address: TEMPORAL_ADDRESS, apiKey: TEMPORAL_API_KEY, tls: readTls() });
   const client = new Client({ connection, namespace: TEMPORAL_NAMESPACE });
   const name = config.clusterid;
   const cluster = await create(client, provider, config);

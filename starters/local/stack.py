@@ -3,6 +3,7 @@
 import asyncio
 import json
 import math
+import os
 import platform
 import shlex
 import shutil
@@ -24,6 +25,7 @@ from starters.local.processes import BackgroundProcess, is_listening, load_or_as
 from wdrip import names
 from wdrip.clients.temporal.worker_deployment import describe_queue
 from wdrip.errors import InvalidInput, PermanentError
+from wdrip.models.config.compose_tls import find_compose_profile
 from wdrip.models.config.local_stack import context_name
 from wdrip.planning.worker_versions.plan import VersionUse, describe_stranded
 
@@ -168,6 +170,9 @@ class LocalStack:
         # The default stack uses Temporal's default ports, so that the `temporal` CLI finds it. Other stacks
         # ask for port 0, which means any free port.
         usual = {"temporal": 7233, "webUi": 8233, "temporalMetrics": 9233}
+        if find_compose_profile(self.config, os.environ):
+            # Commands expect the compose deployment, with TLS, on that port.
+            usual["temporal"] = 0
         return load_or_assign_ports(self.state_dir, usual if self._is_default else dict.fromkeys(usual, 0))
 
     def _start_temporal(self, ports: dict[str, int], address: str) -> bool:

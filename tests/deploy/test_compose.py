@@ -26,6 +26,7 @@ def services() -> dict[str, Any]:
 def test_images_are_pinned(services: dict[str, Any]) -> None:
     tags = dict(service["image"].removeprefix(f"{_REGISTRY}/").split(":", 1) for service in services.values())
     assert tags == {
+        "library/nginx": "1.28-alpine",
         "library/postgres": "16",
         "temporalio/admin-tools": "1.32.0",
         "temporalio/server": "1.32.0",
@@ -62,10 +63,12 @@ def test_services_wait_for_their_dependencies(services: dict[str, Any]) -> None:
     }
     assert waits == {
         "postgresql": {},
-        "temporal-schema": {"postgresql": "service_healthy"},
+        "postgresql-password": {"postgresql": "service_healthy"},
+        "temporal-schema": {"postgresql-password": "service_completed_successfully"},
         "temporal": {"temporal-schema": "service_completed_successfully"},
         "temporal-namespace": {"temporal": "service_healthy"},
-        "temporal-ui": {"temporal": "service_healthy"},
+        "temporal-ui-gateway": {"temporal": "service_healthy"},
+        "temporal-ui": {"temporal-ui-gateway": "service_started"},
         "worker": {"temporal-namespace": "service_completed_successfully"},
         "worker-next": {"temporal-namespace": "service_completed_successfully"},
     }
@@ -84,7 +87,7 @@ def test_dependencies_have_health_checks(services: dict[str, Any]) -> None:
 
 def test_jobs_run_scripts_that_exist_and_end(services: dict[str, Any]) -> None:
     jobs = {name: service for name, service in services.items() if service.get("restart") == "no"}
-    assert set(jobs) == {"temporal-schema", "temporal-namespace"}
+    assert set(jobs) == {"postgresql-password", "temporal-schema", "temporal-namespace"}
     for job in jobs.values():
         script = job["entrypoint"][1]
         assert (_ROOT / "deploy" / "temporal" / script.removeprefix("/deploy/")).is_file()
@@ -94,6 +97,31 @@ def test_ports_are_on_loopback_only(services: dict[str, Any]) -> None:
     published = [port for service in services.values() for port in service.get("ports", [])]
     assert published
     assert all(port.startswith("127.0.0.1:") for port in published)
+
+
+def test_containers_with_a_secret_run_as_the_owner_and_follow_a_renewal(services: dict[str, Any]) -> None:
+    # PostgreSQL runs as a system user of its own.
+    for name in services.keys() - {"postgresql", "temporal-ui"}:
+        assert services[name]["user"].startswith("${WDRIP_UID:?"), name
+        assert services[name]["labels"]["wdrip.certificates"].startswith("${WDRIP_TLS_ID:?"), name
+
+
+def test_web_ui_has_no_certificate_and_one_setting_lets_it_write(services: dict[str, Any]) -> None:
+    ui, gateway = services["temporal-ui"], services["temporal-ui-gateway"]["environment"]
+    assert "volumes" not in ui
+    assert ui["environment"]["TEMPORAL_ADDRESS"] == f"temporal-ui-gateway:{gateway['LISTEN']}"
+    settings = {ui["environment"]["TEMPORAL_DISABLE_WRITE_ACTIONS"], gateway["READ_ONLY"]}
+    assert settings == {"${WDRIP_UI_READ_ONLY:-true}"}
+
+
+def test_a_container_from_before_tls_can_still_restart() -> None:
+    """It reads this file from the checkout, which `git pull` changes under it."""
+    plain, tls = (
+        yaml.safe_load((_ROOT / f"deploy/temporal/dynamic-config{suffix}.yaml").read_text(encoding="utf-8"))
+        for suffix in ("", "-tls")
+    )
+    assert tls.pop("system.enableRingpopTLS") == [{"value": True}]
+    assert tls == plain
 
 
 def test_worker_reads_configuration_and_cannot_write_it(services: dict[str, Any]) -> None:

@@ -11,7 +11,8 @@ from pathlib import Path
 import pytest
 
 from tests.deploy.busybox import link_busybox
-from tests.deploy.fakes import FakeProgram
+from tests.deploy.certificates import generate_certificates
+from tests.deploy.fakes import FakeProgram, run
 
 _ROOT = Path(__file__).parents[2]
 
@@ -26,9 +27,16 @@ def tools(request, tmp_path_factory):
     return link_busybox(tmp_path_factory.mktemp("tools"), awk=request.param)
 
 
+@pytest.fixture(scope="module")
+def certificates(tmp_path_factory):
+    """Generated once, because RSA keys take seconds."""
+    return generate_certificates(tmp_path_factory.mktemp("home"))
+
+
 @pytest.fixture
-def checkout(tmp_path, tools):
+def checkout(tmp_path, tools, certificates):
     (tmp_path / "PATH").write_text(tools)
+    shutil.copytree(certificates, tmp_path / ".wdrip/temporal")
     shutil.copytree(_ROOT / "deploy", tmp_path / "deploy")
     shutil.copy(_ROOT / "docker-compose.yml", tmp_path)
     return tmp_path
@@ -36,7 +44,11 @@ def checkout(tmp_path, tools):
 
 def write_env(checkout, docker="", **variables):
     FakeProgram(checkout, "docker", docker)
-    environment = {"PATH": f"{checkout}:{(checkout / 'PATH').read_text()}", "HOME": "/home/sre", **variables}
+    environment = {
+        "PATH": f"{checkout}:{(checkout / 'PATH').read_text()}",
+        "HOME": str(checkout),
+        **variables,
+    }
     script = checkout / "deploy" / "compose-env.sh"
     return subprocess.run([script], env=environment, capture_output=True, text=True, check=False)
 
@@ -55,52 +67,85 @@ def test_a_new_installation_gets_a_password_that_a_second_run_keeps(checkout):
     assert read_env(checkout) == first
 
 
-def test_an_existing_database_keeps_its_password_and_shards(checkout):
-    (checkout / ".env").write_text("WDRIP_WORKER=0.3.0")
-    for docker, problem in (("echo wdrip_postgresql", "a database exists"), ("exit 1", "docker: ")):
-        done = write_env(checkout, docker)
-        assert (done.returncode, read_env(checkout)) == (2, {"WDRIP_WORKER": "0.3.0"})
-        assert problem in done.stderr
-    done = write_env(checkout, "echo wdrip_postgresql", POSTGRES_PASSWORD="temporal")
-    assert "the default password" in done.stderr
-    expected = {"WDRIP_WORKER": "0.3.0", "POSTGRES_PASSWORD": "temporal", "TEMPORAL_SHARDS": "4"}
-    assert expected.items() <= read_env(checkout).items()
+@pytest.mark.parametrize("password", ["", "POSTGRES_PASSWORD='temporal'\n", "POSTGRES_PASSWORD =\n"])
+def test_an_existing_database_keeps_its_shards_and_loses_the_default_password(checkout, password):
+    (checkout / ".env").write_text(f"{password}WDRIP_WORKER=0.3.0")
+    assert write_env(checkout, "echo wdrip_postgresql").returncode == 0
+    text = (checkout / ".env").read_text()
+    assert re.fullmatch("'[0-9a-f]{48}'", re.findall("POSTGRES_PASSWORD ?=(.*)", text)[-1])
+    assert "'temporal'" not in text
+    assert {"WDRIP_WORKER=0.3.0", "TEMPORAL_SHARDS='4'"} <= set(text.splitlines())
 
 
-@pytest.mark.parametrize("script", ["compose-env.sh", "temporal/setup-schema.sh"])
-def test_the_warning_of_the_default_password_names_the_page_that_says_how_to_change_it(script):
-    page = re.search(r"default password.*(docs/\S+\.md)", (_ROOT / "deploy" / script).read_text())[1]
-    assert r"\password" in (_ROOT / page).read_text(encoding="utf-8")
+@pytest.mark.parametrize(
+    ("docker", "variables", "field"),
+    [
+        ("exit 1", {}, "docker"),
+        ("", {"POSTGRES_PASSWORD": "temporal"}, "POSTGRES_PASSWORD"),
+        ("", {"POSTGRES_PASSWORD": 'a"b'}, "POSTGRES_PASSWORD"),
+        ("", {"WDRIP_HOME": "~/missing"}, "WDRIP_HOME"),
+    ],
+)
+def test_nothing_is_written_after_a_bad_setting(checkout, docker, variables, field):
+    done = write_env(checkout, docker, **variables)
+    assert (done.returncode, (checkout / ".env").exists()) == (2, False)
+    assert done.stderr.startswith(f"wdrip: {field}: ")
+
+
+def test_the_database_never_gets_the_default_password(tmp_path):
+    psql = FakeProgram(tmp_path, "psql", "")
+    done = run("set-password.sh", tmp_path, {"POSTGRES_USER": "temporal", "POSTGRES_PWD": "temporal"})
+    assert (done.returncode, psql.calls) == (1, [])
+
+
+def test_certificates_are_private_and_are_renewed_only_in_their_last_year(checkout):
+    folder = checkout / ".wdrip/temporal"
+    shutil.rmtree(folder)
+    generate_certificates(folder.parent, days=300)
+    expiring = (folder / "client.toml").read_text()
+    (checkout / ".env").write_text("WDRIP_TLS_ID='OLD'\n")
+
+    assert "docker compose up" in write_env(checkout).stderr
+    renewed, settings = (folder / "client.toml").read_text(), (checkout / ".env").read_text()
+    assert renewed != expiring
+    assert "OLD" not in settings
+    assert re.fullmatch("[0-9A-F]{20,}", read_env(checkout)["WDRIP_TLS_ID"])
+    assert [path.name for path in folder.parent.iterdir()] == ["temporal"]
+    assert not (folder / "ca.key").exists()
+    assert not any(path.stat().st_mode & 0o077 for path in (folder, *folder.iterdir()))
+
+    assert write_env(checkout).returncode == 0
+    assert ((folder / "client.toml").read_text(), (checkout / ".env").read_text()) == (renewed, settings)
 
 
 SPELLINGS = [
-    "\ufeffPOSTGRES_PASSWORD=temporal\nTEMPORAL_SHARDS=64\n",
-    "POSTGRES_PASSWORD=temporal\r\nTEMPORAL_SHARDS=64\r\n",
-    "POSTGRES_PASSWORD = temporal # old\nTEMPORAL_SHARDS = 64",
-    "  POSTGRES_PASSWORD: 'temporal' # it's old\nexport\tTEMPORAL_SHARDS=\"64\"\n",
-    "POSTGRES_PASSWORD=\nTEMPORAL_SHARDS\u00a0=64\n",
-    'POSTGRES_PASSWORD=temporal\nNOTE="a \\"\nWDRIP_UID=7\n"\n# WDRIP_UID=8\nTEMPORAL_SHARDS=64\n',
+    "\ufeffPOSTGRES_PASSWORD=mine\nTEMPORAL_SHARDS=64\n",
+    "POSTGRES_PASSWORD=mine\r\nTEMPORAL_SHARDS=64\r\n",
+    "POSTGRES_PASSWORD = mine # old\nTEMPORAL_SHARDS = 64",
+    "  POSTGRES_PASSWORD: 'mine' # it's old\nexport\tTEMPORAL_SHARDS=\"64\"\n",
+    "POSTGRES_PASSWORD=mine\nTEMPORAL_SHARDS\u00a0=64\n",
+    'POSTGRES_PASSWORD=mine\nNOTE="a \\"\nWDRIP_UID=7\n"\n# WDRIP_UID=8\nTEMPORAL_SHARDS=64\n',
 ]
-"""Each sets the default password and 64 shards, and no uid."""
+"""Each sets a password and 64 shards, and no uid."""
 
 
 @pytest.mark.parametrize("text", SPELLINGS)
 @pytest.mark.parametrize("docker", ["", "echo wdrip_postgresql"])
 def test_a_key_in_any_spelling_is_not_added_again(checkout, text, docker):
     (checkout / ".env").write_bytes(text.encode())
-    assert "the default password" in write_env(checkout, docker).stderr
+    assert write_env(checkout, docker).returncode == 0
     added = (checkout / ".env").read_bytes().decode().removeprefix(text)
-    assert re.findall(r"(\w+)=", added) == ["WDRIP_UID", "WDRIP_HOME"]
+    assert re.findall(r"(\w+)=", added) == ["WDRIP_UID", "WDRIP_HOME", "WDRIP_TLS_ID"]
 
 
-def test_the_database_is_looked_for_in_the_project_that_compose_uses(checkout):
+@pytest.mark.parametrize(
+    ("volume", "variables", "shards"),
+    [("team", {}, "4"), ("own", {"COMPOSE_PROJECT_NAME": "own"}, "4"), ("wdrip", {}, "512")],
+)
+def test_the_database_is_looked_for_in_the_project_that_compose_uses(checkout, volume, variables, shards):
     (checkout / ".env").write_bytes(b"COMPOSE_PROJECT_NAME=team\r\n")
-    assert "a database exists" in write_env(checkout, "echo team_postgresql").stderr
-    assert (
-        "a database exists" in write_env(checkout, "echo own_postgresql", COMPOSE_PROJECT_NAME="own").stderr
-    )
-    assert write_env(checkout, "echo wdrip_postgresql").returncode == 0
-    assert read_env(checkout)["TEMPORAL_SHARDS"] == "512"
+    assert write_env(checkout, f"echo {volume}_postgresql", **variables).returncode == 0
+    assert read_env(checkout)["TEMPORAL_SHARDS"] == shards
 
 
 def test_shards_in_the_environment_are_saved(checkout):
@@ -172,20 +217,24 @@ def compose(checkout):
 
 @pytest.mark.long
 def test_the_commands_of_an_upgrade_keep_password_and_uid(checkout, compose):
-    variables = {"POSTGRES_PASSWORD": 'p$x #"y', "WDRIP_UID": "1234", "WDRIP_HOME": "/srv/wdrip"}
-    before, _ = compose(**variables)
+    variables = {"POSTGRES_PASSWORD": "p$x #y", "WDRIP_UID": "1234", "WDRIP_HOME": str(checkout / ".wdrip")}
     assert write_env(checkout, "echo wdrip_postgresql", **variables).returncode == 0
+    before, _ = compose(**variables)
     after, warnings = compose("--profile", "rollout")
     assert after.pop("worker-next")["user"] == "1234"
     assert (after, warnings) == (before, "")
 
 
 @pytest.mark.long
-def test_compose_warns_when_it_uses_the_default_password(compose):
-    services, warnings = compose()
-    assert services["postgresql"]["environment"]["POSTGRES_PASSWORD"] == "temporal"
-    assert services["temporal"]["environment"]["NUM_HISTORY_SHARDS"] == "4"
-    assert "POSTGRES_PASSWORD" in warnings
+def test_compose_stops_an_installation_from_before_tls_and_names_the_step(checkout, compose):
+    (checkout / ".env").write_text("POSTGRES_PASSWORD='mine'\nTEMPORAL_SHARDS='512'\nWDRIP_UID='1234'\n")
+    with pytest.raises(subprocess.CalledProcessError) as stopped:
+        compose()
+    assert "run deploy/compose-env.sh" in stopped.value.stderr
+    assert write_env(checkout, "echo wdrip_postgresql").returncode == 0
+    temporal = compose()[0]["temporal"]
+    assert (temporal["user"], temporal["environment"]["POSTGRES_PWD"]) == ("1234", "mine")
+    assert temporal["volumes"][1]["source"] == str(checkout / ".wdrip/temporal")
 
 
 @pytest.mark.long
@@ -194,7 +243,7 @@ def test_compose_reads_each_spelling_as_the_script_does(checkout, compose, text)
     (checkout / ".env").write_bytes(text.encode())
     assert write_env(checkout, WDRIP_UID="1234").returncode == 0
     services, _ = compose()
-    assert services["postgresql"]["environment"]["POSTGRES_PASSWORD"] == "temporal"
+    assert services["postgresql"]["environment"]["POSTGRES_PASSWORD"] == "mine"
     assert services["temporal"]["environment"]["NUM_HISTORY_SHARDS"] == "64"
     assert services["worker"]["user"] == "1234"
 
@@ -205,5 +254,5 @@ def test_compose_pulls_and_builds_through_the_mirrors(checkout, compose):
     assert write_env(checkout, **registry).returncode == 0
     services, _ = compose(**index)
     assert services.pop("worker")["build"]["args"] == registry | index
-    assert services.pop("postgresql")["image"] == "hub.example/a/library/postgres:16"
-    assert all(service["image"].startswith("hub.example/a/temporalio/") for service in services.values())
+    assert services["postgresql"]["image"] == "hub.example/a/library/postgres:16"
+    assert all(service["image"].startswith("hub.example/a/") for service in services.values())

@@ -48,6 +48,7 @@ class Stack:
             "WDRIP_CACHE": cache,
             "PATH": f"{BIN}:{os.environ['PATH']}",
         }
+        self.temporal_environment: dict[str, str] = {}
 
     @property
     def admin(self) -> AdminClient:
@@ -86,7 +87,7 @@ class Stack:
     def temporal(self, *arguments: str) -> Output:
         """Run Temporal's own command against the stack's server. Asserts success."""
         command = [str(BIN / "temporal"), *arguments, "--address", self.temporal_address]
-        return self._run(command, 0, _COMMAND_SECONDS)
+        return self._run(command, 0, _COMMAND_SECONDS, environment=self.temporal_environment)
 
     def kubectl_edit(self, kubeconfig: Path, change: str, *what: str, program: Path | None = None) -> str:
         """Run `kubectl edit` with that sed script as the editor, and return its standard output."""

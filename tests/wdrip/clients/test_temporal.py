@@ -7,16 +7,19 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
-from temporalio.service import TLSConfig
+from temporalio.service import ServiceClient, TLSConfig
 
+from tests.deploy.certificates import generate_certificates, move_server
 from tests.wdrip.clients.temporal_config import config
-from wdrip.clients.temporal.connection import connect, connect_settings
+from wdrip.clients.temporal.connection import connect, connect_service, connect_settings
 from wdrip.errors import InvalidInput
+from wdrip.models.config.compose_tls import compose_warnings
 
 _TOML = """
 [profile.default]
@@ -43,7 +46,7 @@ def toml(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 def test_default_is_the_local_server(tmp_path: Path) -> None:
-    found = connect_settings(config(tmp_path, TEMPORAL_CONFIG_FILE="/dev/null"))
+    found = connect_settings(config(tmp_path, HOME=str(tmp_path), TEMPORAL_CONFIG_FILE="/dev/null"))
     assert found == {"target_host": "localhost:7233", "namespace": "default"}
 
 
@@ -220,3 +223,47 @@ async def test_unreachable_server_is_reported(closed_address: str, tmp_path: Pat
     message = await _connection_error(tmp_path, {"address": closed_address})
     assert message.startswith("temporal.address: ")
     assert closed_address in message
+
+
+# --- TLS by default -------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("address", ["temporal.example:7233", "192.0.2.1:7233", "127.example:7233"])
+async def test_plain_connection_to_another_host_needs_a_setting(address, tmp_path, monkeypatch) -> None:
+    attempts = []
+
+    async def record(settings):
+        attempts.append((settings.target_host, settings.tls))
+        return SimpleNamespace(workflow_service=None)
+
+    monkeypatch.setattr(ServiceClient, "connect", record)
+    for open_connection in (connect, connect_service):
+        with pytest.raises(InvalidInput, match=r"^temporal\.tls: .*TEMPORAL_TLS=false"):
+            await open_connection(config(tmp_path, {"address": address}))
+    await connect_service(config(tmp_path, {"address": address}, TEMPORAL_TLS="false"))
+    assert attempts == [(address, False)]
+
+
+def test_compose_certificate_is_sent_only_to_the_compose_server(tmp_path: Path) -> None:
+    key = (generate_certificates(tmp_path) / "client.key").read_bytes()
+    for section in (None, {"address": "127.0.0.1:7233", "namespace": "own"}):
+        assert connect_settings(config(tmp_path, section))["tls"].client_private_key == key
+    for section in ({"address": "localhost:7234"}, {"address": "other:7233"}):
+        assert not connect_settings(config(tmp_path, section)).get("tls")
+    assert connect_settings(config(tmp_path, TEMPORAL_TLS="false"))["tls"] is False
+    assert compose_warnings(tmp_path / "config", {}) == []
+
+    (tmp_path / "temporal/client.toml").write_text('client_key_data = "secret')
+    with pytest.raises(InvalidInput, match=r"client\.toml: cannot be read") as refused:
+        connect_settings(config(tmp_path))
+    assert "secret" not in str(refused.value)
+
+
+async def test_compose_certificate_warns_before_it_expires_and_has_no_plain_fallback(tmp_path: Path) -> None:
+    folder = generate_certificates(tmp_path, days=100)
+    (warning,) = compose_warnings(tmp_path / "config", {})
+    assert "deploy/compose-env.sh" in warning
+    async with server() as address:
+        move_server(folder, address)
+        message = await _connection_error(tmp_path, {"address": address})
+    assert message.startswith(f"temporal.tls: {address} does not use TLS; for the compose deployment, run ")

@@ -2,15 +2,18 @@
 
 Settings are taken in this order of precedence: Temporal's environment variables; the profile of
 `temporal.toml` that $TEMPORAL_PROFILE or $TEMPORAL_CONFIG_FILE selects; the section `temporal` of wdrip's
-configuration; the default profile of `temporal.toml`.
+configuration; the default profile of `temporal.toml`. If none of them mentions TLS, the server of
+docker-compose.yml gets its client certificate, and only a server on this host gets a plain connection.
 """
 
 import asyncio
+import ipaddress
 import re
 import socket
 from collections.abc import Coroutine, Mapping
 from dataclasses import replace
 from datetime import timedelta
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from pydantic import BaseModel
@@ -25,6 +28,7 @@ from wdrip.clients.temporal.workflow_service import HasService, Service
 from wdrip.errors import InvalidInput, TemporaryError
 from wdrip.models.base.answer import read_answer
 from wdrip.models.cluster.owner import Owner
+from wdrip.models.config.compose_tls import RENEWAL, find_compose_profile
 from wdrip.models.config.local_stack import up_command
 from wdrip.models.config.provider import Temporal, WdripConfig
 from wdrip.planning.ownership import has_address
@@ -57,7 +61,7 @@ async def connect(config: WdripConfig, **options: Any) -> "Client":
     """
     from temporalio.client import Client
 
-    settings = {**connect_settings(config), "data_converter": answers_converter, **options}
+    settings = {**_secure_settings(config), "data_converter": answers_converter, **options}
     return await _await_connection(Client.connect(**settings), settings, config)
 
 
@@ -66,7 +70,7 @@ async def connect_service(config: WdripConfig) -> Service:
 
     Raises InvalidInput like `connect`.
     """
-    settings = connect_settings(config)
+    settings = _secure_settings(config)
     namespace = settings["namespace"]
     connection = {name: value for name, value in settings.items() if name != "namespace"}
     client = await _await_connection(ServiceClient.connect(ConnectConfig(**connection)), settings, config)
@@ -79,9 +83,13 @@ async def _await_connection(
     try:
         return await asyncio.wait_for(attempt, _CONNECT_SECONDS)
     except (RuntimeError, ValueError, TimeoutError) as error:
-        raise _explain_connection_error(
-            str(error), settings["target_host"], tls=bool(settings.get("tls")), config=config
-        ) from error
+        target, tls = settings["target_host"], settings.get("tls")
+        explained = _explain_connection_error(str(error), target, tls=bool(tls), config=config)
+        if explained.field == "temporal.tls" and tls and tls == _find_compose_tls(config, target):
+            # There is no fallback to a plain connection: any user of this host can listen on a free port.
+            remedy = f"for the compose deployment, {RENEWAL}; for another server, set `temporal.tls` or "
+            explained = InvalidInput(explained.field, explained.problem, f"{remedy}TEMPORAL_TLS=false")
+        raise explained from error
 
 
 def connect_settings(config: WdripConfig) -> dict[str, Any]:
@@ -96,7 +104,50 @@ def connect_settings(config: WdripConfig) -> dict[str, Any]:
         variables_only = _load_profile(environment, disable_file=True)
         settings = {**profile, **section, **variables_only}
     defaults = Temporal()
-    return {"target_host": defaults.address, "namespace": defaults.namespace, **settings}
+    settings = {"target_host": defaults.address, "namespace": defaults.namespace, **settings}
+    if "tls" not in settings and (compose := _find_compose_tls(config, settings["target_host"])):
+        settings["tls"] = compose
+    return settings
+
+
+def _secure_settings(config: WdripConfig) -> dict[str, Any]:
+    """Like `connect_settings`, but raises InvalidInput for a plain connection that nobody has asked for."""
+    settings = connect_settings(config)
+    if "tls" not in settings and not _is_loopback(target := settings["target_host"]):
+        raise InvalidInput(
+            "temporal.tls",
+            f"is not set, so requests to {target} would cross the network without encryption",
+            "add `tls` or an `apiKey`; for a server without TLS, set TEMPORAL_TLS=false",
+        )
+    return settings
+
+
+def _is_loopback(target: str) -> bool:
+    host = re.sub(r":\d+$", "", target).strip("[]")
+    try:
+        return ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return host.lower() == "localhost"
+
+
+def _find_compose_tls(config: WdripConfig, target: str) -> TLSConfig | None:
+    """Return the certificates of the compose deployment, if it exists and `target` is its address."""
+    if not (path := find_compose_profile(config.path, config.environment)):
+        return None
+    profile = _load_compose_profile(path)
+    own = str(profile.get("target_host"))
+    is_local = _is_loopback(own) and _is_loopback(target)
+    is_own = own == target or (is_local and own.rpartition(":")[2] == target.rpartition(":")[2])
+    return profile.get("tls") if is_own else None
+
+
+def _load_compose_profile(path: Path) -> dict[str, Any]:
+    try:
+        return dict(ClientConfig.load_client_connect_config(config_file=str(path), disable_env=True))
+    except (OSError, RuntimeError, ValueError):
+        # The parser's message can quote a line of the key.
+        remedy = f"run wdrip as its owner; if it is damaged, delete it, {RENEWAL}"
+        raise InvalidInput(str(path), "cannot be read as a profile of Temporal", remedy) from None
 
 
 def installation(config: WdripConfig) -> str:
@@ -215,7 +266,8 @@ def _explain_connection_error(
         return InvalidInput(
             "temporal.tls",
             f"{target} closes connections that do not use TLS",
-            "add `tls: {}` or an `apiKey`, or name another port",
+            "add `tls: {}` or an `apiKey`, or name another port; the compose deployment needs its owner's "
+            "~/.wdrip/temporal/client.toml",
         )
     return InvalidInput(
         "temporal.address",

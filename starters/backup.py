@@ -136,6 +136,7 @@ def policy(name: str, changes: tuple[str, ...], yes: bool, output: str) -> int:
     from wdrip.models.config.cluster import SHOWN_IF_SET
     from wdrip.planning.backup.policy_change import shortens_retention
     from wdrip.store.policy_change import warn_of_policy
+    from wdrip.store.public_access import require_private_copies
     from wdrip.store.second_copies import require_second_bucket, second_bucket
 
     provider = load_config().provider()
@@ -146,6 +147,8 @@ def policy(name: str, changes: tuple[str, ...], yes: bool, output: str) -> int:
         record, now = asyncio.run(read_requested_record(record)), datetime.now(UTC)
         previous_policy = record.config.backup
         backup_policy = apply_policy_changes(previous_policy, changes)
+        for note in require_private_copies(provider, backup_policy, previous_policy):
+            log(f"note: {note}")
         for warning in warn_of_policy(bucket, record, backup_policy, now):
             log(f"warning: {warning}")
         if shortens_retention(previous_policy, backup_policy, now):

@@ -34,9 +34,10 @@ from wdrip.models.backup.health import BackupDue, BackupHealth
 from wdrip.models.backup.index import BackupIndex
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord
 from wdrip.planning.backup.continuous import assess_recording, is_full, needs_snapshot
-from wdrip.planning.backup.health import evaluate_backup_health, find_due_backup, find_public_access
+from wdrip.planning.backup.health import evaluate_backup_health, find_due_backup
 from wdrip.planning.backup.timeline import Timeline
 from wdrip.store.backups import BackupStore
+from wdrip.store.public_access import find_public_access
 
 _RPC_TIMEOUT = timedelta(seconds=10)
 _UNSUCCESSFUL = (
@@ -102,15 +103,13 @@ class BackupHealthChecks(ActivityGroup):
 
     def _describe_public_access(self, record: ClusterRecord, first: Bucket) -> str:
         """Describe public access to the first bucket or, if that is private, to the second."""
-        problem = find_public_access(first.name, first.settings().acl, record.region)
+        problem = find_public_access(first, record.region)
         target = record.config.backup.copy_to
         if problem is None and target is not None:
             # An unreachable second bucket is reported separately, as missing copies.
             with suppress(WdripError):
                 second = self._clients.second_bucket(record.provider, target)
-                problem = find_public_access(
-                    second.name, second.settings().acl, target.region or record.region
-                )
+                problem = find_public_access(second, target.region or record.region)
         return str(problem or "")
 
 

@@ -15,6 +15,7 @@ from wdrip.models.config.provider import Provider
 from wdrip.planning.change.differences import with_safe_defaults
 from wdrip.planning.create.safe_defaults import describe_obstacles, describe_plain_disks
 from wdrip.store.keys.wrapped import ensure_copied_key
+from wdrip.store.public_access import require_private, require_private_copies
 from wdrip.store.second_copies import require_second_bucket
 
 UNREACHABLE_TIMEOUT = timedelta(seconds=5)
@@ -43,11 +44,13 @@ class Validation(ActivityGroup):
         config, provider = request.config, self._clients.provider(request.provider)
         _require_same_provider(request, provider)
         require_size(config)
-        self._clients.bucket(request.provider).ensure()
+        bucket = self._clients.bucket(request.provider)
+        bucket.ensure()
+        notes = [*require_private(bucket, provider.region), *require_private_copies(provider, config.backup)]
         setups = read_uploaded_setups(self._clients, request.provider, request.setup_reference)
         config.node_setup.require_known(setups)
         candidate = Candidate(config, provider, self._clients)
-        notes = require_all(candidate)
+        notes += require_all(candidate)
         choice = candidate.software
         require_second_bucket(provider, config.backup)
         ensure_copied_key(provider, candidate.bucket)

@@ -79,9 +79,16 @@ async def put_bucket(call: Call) -> web.Response:
         )
     acl = call.request.header("x-oss-acl")
     bucket = existing or Bucket(
-        name=name, owner=owner, region=_region(call), created=call.now, storage_class=storage_class
+        name=name,
+        owner=owner,
+        region=_region(call),
+        created=call.now,
+        storage_class=storage_class,
+        # PutBucket: the default since October 2025.
+        blocks_public_access=True,
     )
     if acl:
+        bucket.reject_if_blocked("bucket acl", is_public=_bucket_acl(acl) != "private")
         bucket = bucket.model_copy(update={"acl": _bucket_acl(acl)})
     call.storage.put_bucket(bucket)
     return web.Response(headers={"Location": f"/{name}"})
@@ -131,6 +138,7 @@ async def get_bucket_acl(call: Call) -> web.Response:
 
 async def put_bucket_acl(call: Call) -> web.Response:
     acl = _bucket_acl(call.request.header("x-oss-acl"))
+    call.bucket.reject_if_blocked("bucket acl", is_public=acl != "private")
     call.storage.put_bucket(call.bucket.model_copy(update={"acl": acl}))
     return web.Response()
 

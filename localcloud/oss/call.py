@@ -7,6 +7,7 @@ from typing import Literal
 
 from aiohttp import web
 
+from localcloud.core import policies
 from localcloud.oss.errors import (
     OssError,
     access_denied,
@@ -15,7 +16,7 @@ from localcloud.oss.errors import (
     no_such_key,
     no_such_version,
 )
-from localcloud.oss.models import Bucket, StoredObject
+from localcloud.oss.models import Bucket, StoredObject, list_values
 from localcloud.oss.request import OssRequest
 from localcloud.oss.signatures.caller import Caller
 from localcloud.oss.storage import ObjectStorage
@@ -98,6 +99,7 @@ class Call:
 Handler = Callable[[Call], Awaitable[web.StreamResponse]]
 # Who may perform an operation: any verified account, the bucket's owner, or, by ACL, anyone.
 Permission = Literal["account", "owner", "list", "read", "write"]
+_ACTIONS: dict[Permission, str] = {"list": "ListObjects", "read": "GetObject", "write": "PutObject"}
 
 
 @dataclass(frozen=True)
@@ -116,6 +118,8 @@ def authorize(call: Call, permission: Permission) -> None:
             raise access_denied("Anonymous access is forbidden for this operation.", "0003-00000301")
         return
     bucket = call.bucket
+    is_public = call.request.header("x-oss-object-acl").startswith("public-")
+    bucket.reject_if_blocked("object acl", is_public=is_public)
     if call.caller is not None and call.caller.account.id == bucket.owner:
         _check_region(call.caller, bucket)
         return
@@ -128,6 +132,9 @@ def authorize(call: Call, permission: Permission) -> None:
 
 def _granted_permissions(call: Call, bucket: Bucket) -> set[Permission]:
     granted: set[Permission] = set()
+    if bucket.blocks_public_access:
+        return granted
+    granted.update(permission for permission in _ACTIONS if _policy_grants(call, bucket, permission))
     if bucket.acl != "private":
         granted.add("list")
     if bucket.acl == "public-read-write":
@@ -137,6 +144,19 @@ def _granted_permissions(call: Call, bucket: Bucket) -> set[Permission]:
     if acl != "private":
         granted.add("read")
     return granted
+
+
+def _policy_grants(call: Call, bucket: Bucket, permission: Permission) -> bool:
+    """True if the bucket's policy allows this to everyone. A statement with a condition never applies."""
+    statements = [
+        statement
+        for statement in bucket.statements
+        if "*" in list_values(statement["Principal"]) and not statement.get("Condition")
+    ]
+    path = f"{bucket.name}/{call.request.key}".removesuffix("/")
+    action = "DeleteObject" if call.request.method == "DELETE" else _ACTIONS[permission]
+    needed = policies.Permission(f"oss:{action}", f"acs:oss:*:{bucket.owner}:{path}")
+    return policies.find_denial({"Statement": statements}, needed) is None
 
 
 def _check_region(caller: Caller, bucket: Bucket) -> None:

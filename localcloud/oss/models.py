@@ -6,12 +6,19 @@ from typing import Any, Literal, Self
 
 from pydantic import BaseModel, Field
 
+from localcloud.oss.errors import OssError
+
 NULL_VERSION = "null"
 """Id of what was written while versioning was not enabled; an object has at most one such version."""
 
 BucketAcl = Literal["private", "public-read", "public-read-write"]
 Versioning = Literal["Enabled", "Suspended"]
 ObjectAcl = Literal["default", "private", "public-read", "public-read-write"]
+
+
+def list_values(value: str | list[str]) -> list[str]:
+    """Return the values of a policy's element, which may be one string."""
+    return [value] if isinstance(value, str) else value
 
 
 class _Document(BaseModel):
@@ -44,6 +51,15 @@ class Bucket(_Document):
     versioning: Versioning | None = None
     """None until it is enabled for the first time, which cannot be undone."""
     retention: RetentionPolicy | None = None
+    blocks_public_access: bool = False
+    """If true, public ACLs and policies are ignored, and no new ones are accepted."""
+    statements: list[dict[str, Any]] = Field(default_factory=list)
+    """Those of the bucket's policy."""
+
+    def reject_if_blocked(self, what: str, *, is_public: bool) -> None:
+        """Raise AccessDenied (403) for a public `bucket acl`, `object acl` or `bucket policy`."""
+        if is_public and self.blocks_public_access:
+            raise OssError(403, "AccessDenied", f"Put public {what} is not allowed")
 
     def protects(self, stored: "StoredObject", now: datetime) -> bool:
         """True if the retention policy forbids destroying this version."""

@@ -3,6 +3,7 @@
 from localcloud.oss import bucket_operations as buckets
 from localcloud.oss import multipart_operations as multipart
 from localcloud.oss import object_operations as objects
+from localcloud.oss import public_access
 from localcloud.oss.call import Operation
 from localcloud.oss.errors import OssError, not_implemented
 from localcloud.oss.request import OssRequest
@@ -20,6 +21,19 @@ _BUCKET = {
     ("GET", "location"): Operation("GetBucketLocation", "owner", buckets.get_bucket_location),
     ("GET", "acl"): Operation("GetBucketAcl", "owner", buckets.get_bucket_acl),
     ("PUT", "acl"): Operation("PutBucketAcl", "owner", buckets.put_bucket_acl),
+    ("PUT", "policy"): Operation("PutBucketPolicy", "owner", public_access.put_bucket_policy),
+    ("GET", "policyStatus"): Operation(
+        "GetBucketPolicyStatus", "owner", public_access.get_bucket_policy_status
+    ),
+    ("GET", "publicAccessBlock"): Operation(
+        "GetBucketPublicAccessBlock", "owner", public_access.get_bucket_public_access_block
+    ),
+    ("PUT", "publicAccessBlock"): Operation(
+        "PutBucketPublicAccessBlock", "owner", public_access.put_bucket_public_access_block
+    ),
+    ("DELETE", "publicAccessBlock"): Operation(
+        "DeleteBucketPublicAccessBlock", "owner", public_access.delete_bucket_public_access_block
+    ),
     ("GET", "versioning"): Operation("GetBucketVersioning", "owner", buckets.get_bucket_versioning),
     ("PUT", "versioning"): Operation("PutBucketVersioning", "owner", buckets.put_bucket_versioning),
     ("GET", "worm"): Operation("GetBucketWorm", "owner", buckets.get_bucket_worm),

@@ -14,7 +14,8 @@ from wdrip.models.backup.timeline import Recording
 from wdrip.models.base.stored import NotUnderstoodError
 from wdrip.models.base.times import describe_duration
 from wdrip.models.cluster.record import ClusterRecord, Phase
-from wdrip.planning.backup.health import evaluate_backup_health, find_public_access
+from wdrip.planning.backup.health import evaluate_backup_health
+from wdrip.store.public_access import find_public_access
 
 if TYPE_CHECKING:
     from wdrip.clients.oss import Bucket
@@ -156,7 +157,7 @@ def warn_of_bucket_settings(bucket: "Bucket") -> None:
     with suppress(WdripError):
         # Only the bucket's owner can read its settings; other users can still list backups.
         settings = bucket.settings()
-        if problem := find_public_access(bucket.name, settings.acl, bucket.provider.region):
+        if problem := find_public_access(bucket, bucket.provider.region):
             log(f"warning: {problem}")
         if settings.versioning:
             log(

@@ -203,6 +203,7 @@ def test_list_warns_of_a_public_or_versioned_bucket(
 ) -> None:
     store_backups(user, cluster, entry(OLDER, Quality.SOUND, name=cluster))
     monkeypatch.setattr(Bucket, "settings", lambda _bucket: BucketSettings("public-read", "Enabled"))
+    monkeypatch.setattr(Bucket, "blocks_public_access", lambda _bucket: False)
 
     assert get.main(["-r", "backup", "-n", cluster]) == 0
 
@@ -343,9 +344,11 @@ def test_policy_change_preserves_one_that_has_not_reached_the_index(cluster: str
 
 
 @pytest.mark.usefixtures("worker")
-def test_setting_a_public_second_bucket_warns_immediately(
+def test_public_second_bucket_is_rejected(
     cluster: str, capsys: Output, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(Bucket, "settings", lambda _bucket: BucketSettings("public-read", ""))
-    assert backup.main(["policy", cluster, "--set", "copyTo.bucket=wdrip-copies"]) == 0
-    assert re.search("warning: .*wdrip-copies.*public-read", capsys.readouterr().err)
+    monkeypatch.setattr(Bucket, "has_public_policy", lambda _bucket: False)
+    monkeypatch.setattr(Bucket, "blocks_public_access", lambda _bucket: False)
+    assert backup.main(["policy", cluster, "--set", "copyTo.bucket=wdrip-copies"]) == 2
+    assert re.search("backup.copyTo.bucket: .*wdrip-copies.*public-read", capsys.readouterr().err)

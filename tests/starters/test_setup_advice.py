@@ -17,6 +17,7 @@ from starters.local.processes import load_or_assign_ports
 from starters.local.stack import LocalStack
 from starters.runtime.advice import add_context, advised_context
 from tests.advice.follow import Output, find_arguments, follow
+from tests.policies import policy_for
 from tests.starters.conftest import User
 from tests.starters.contexts import add_staging
 from tests.starters.key.team import Team
@@ -25,6 +26,7 @@ from wdrip.errors import InvalidInput
 
 pytestmark = pytest.mark.long
 
+_UNBLOCK = "api delete-bucket-public-access-block --bucket {}"
 _SUSPEND = [f"bucket-versioning --method put oss://{{}} {status}" for status in ("enabled", "suspended")]
 
 
@@ -175,6 +177,19 @@ def run_ossutil(team: Team, arguments: list[str]) -> None:
     match arguments:
         case ["api", "put-bucket-acl", "--bucket", name, "--acl", acl] | ["set-acl", name, acl, "-b"]:
             open_bucket(name).put_bucket_acl(acl)
+        case ["api", "delete-bucket-public-access-block", "--bucket", name]:
+            open_bucket(name).delete_bucket_public_access_block()
+        case [
+            "api",
+            "put-bucket-public-access-block",
+            "--bucket",
+            name,
+            "--public-access-block-configuration",
+            block,
+        ]:
+            open_bucket(name).put_bucket_public_access_block(json.loads(block)["BlockPublicAccess"])
+        case ["api", "put-bucket-policy", "--bucket", name, "--body", "public"]:
+            open_bucket(name).put_bucket_policy(policy_for("*"))
         case ["api", "put-bucket-versioning", "--bucket", name, "--versioning-configuration", document]:
             set_versioning(name, json.loads(document)["Status"])
         case ["bucket-versioning", "--method", "put", name, "enabled" | "suspended" as status]:
@@ -186,8 +201,9 @@ def run_ossutil(team: Team, arguments: list[str]) -> None:
 @pytest.mark.parametrize(
     ("command", "mistakes"),
     [
-        ("api put-bucket-acl", ["set-acl oss://{} public-read -b"]),
-        ("set-acl", ["set-acl oss://{} public-read-write -b"]),
+        ("api put-bucket-acl", [_UNBLOCK, "set-acl oss://{} public-read -b"]),
+        ("set-acl", [_UNBLOCK, "set-acl oss://{} public-read-write -b"]),
+        ("api put-bucket-public-access-block", [_UNBLOCK, "api put-bucket-policy --bucket {} --body public"]),
         ("api put-bucket-versioning", _SUSPEND),
         ("bucket-versioning", _SUSPEND),
     ],

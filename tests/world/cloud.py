@@ -66,6 +66,12 @@ class MemoryBucket:
     def settings(self) -> BucketSettings:
         return BucketSettings(self.acl)
 
+    def has_public_policy(self) -> bool:
+        return False
+
+    def blocks_public_access(self) -> bool:
+        return False
+
     def get(self, key: str) -> bytes | None:
         return self.objects.get(key)
 

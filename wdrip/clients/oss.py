@@ -1,6 +1,7 @@
 """The bucket with index, packages, secrets and backups: a typed interface to the OSS SDK."""
 
 import hashlib
+import re
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
@@ -76,7 +77,7 @@ class Bucket:
         return self._provider
 
     def ensure(self) -> bool:
-        """Create the bucket, private, unless it exists; returns whether it was created.
+        """Create the bucket, with public access blocked, unless it exists; returns whether it was created.
 
         Raises InvalidInput when the bucket belongs to someone else, access to it is denied, or its
         versioning is suspended.
@@ -97,6 +98,18 @@ class Bucket:
         with self._calling(f"read the settings of bucket {self.name}"):
             info = self._management.get_bucket_info()
         return BucketSettings(info.acl.grant, info.versioning_status or "")
+
+    def has_public_policy(self) -> bool:
+        """True if OSS judges that the bucket's policy allows public access."""
+        with self._calling(f"read the policy status of bucket {self.name}"):
+            # oss2 has no method for GetBucketPolicyStatus.
+            status: bytes = self._management._get_bucket_config("policyStatus").read()
+        return re.search(rb"<IsPublic>\s*true", status) is not None
+
+    def blocks_public_access(self) -> bool:
+        """True if OSS ignores the bucket's public ACL and policy. The account's own setting is not read."""
+        with self._calling(f"read whether bucket {self.name} blocks public access"):
+            return bool(self._management.get_bucket_public_access_block().block_public_access)
 
     def put(self, key: str, content: bytes) -> str:
         """Write an object, replacing an existing one; returns its ETag."""
@@ -334,6 +347,10 @@ class Bucket:
         except AlreadyExistsError as error:
             problem = f"bucket {self.name} belongs to another account (BucketAlreadyExists)"
             raise InvalidInput("bucketName", problem, CHOOSE_ANOTHER_NAME) from error
+        # The RAM policy of an earlier release lacks this action. The bucket is private even then, and OSS
+        # itself blocks public access to new buckets in the regions that have changed their default.
+        with suppress(BucketDeniedError), self._calling(f"block public access to bucket {self.name}"):
+            self._management.put_bucket_public_access_block(block_public_access=True)
 
     @contextmanager
     def _calling(self, action: str) -> Iterator[None]:

@@ -21,13 +21,13 @@ from localcloud.oss.signatures.caller import (
 _NAMES = """
 acl append asyncFetch bucketInfo callback callback-var cname comp continuation-token cors delete encryption
 endTime img inventory inventoryId lifecycle link live location logging metaQuery objectInfo objectMeta
-partNumber policy position qos qosInfo referer regionList replication replicationLocation
-replicationProgress requestPayment resourceGroup response-cache-control response-content-disposition
-response-content-encoding response-content-language response-content-type response-expires restore
-security-token sequential startTime stat status style styleName symlink tagging transferAcceleration
-uploadId uploads versionId versioning versions vod website worm wormExtend wormId x-oss-ac-forward-allow
-x-oss-ac-source-ip x-oss-ac-subnet-mask x-oss-ac-vpc-id x-oss-async-process x-oss-process
-x-oss-request-payer x-oss-traffic-limit
+partNumber policy policyStatus position publicAccessBlock qos qosInfo referer regionList replication
+replicationLocation replicationProgress requestPayment resourceGroup response-cache-control
+response-content-disposition response-content-encoding response-content-language response-content-type
+response-expires restore security-token sequential startTime stat status style styleName symlink tagging
+transferAcceleration uploadId uploads versionId versioning versions vod website worm wormExtend wormId
+x-oss-ac-forward-allow x-oss-ac-source-ip x-oss-ac-subnet-mask x-oss-ac-vpc-id x-oss-async-process
+x-oss-process x-oss-request-payer x-oss-traffic-limit
 """
 SUB_RESOURCES = frozenset(_NAMES.split())
 

@@ -22,11 +22,11 @@ from wdrip.models.change_state.findings import Finding
 from wdrip.models.config.backup_policy import BackupPolicy, CopyTarget
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.provider import Provider
-from wdrip.planning.backup.health import find_public_access
 from wdrip.planning.create import availability
 from wdrip.security.encryption import lacks_keys
 from wdrip.store.keys.index import key_reminders
 from wdrip.store.keys.master_key import require_bucket_without_key, require_key
+from wdrip.store.public_access import require_private
 from wdrip.store.second_copies import second_bucket
 
 _POLICY_REMEDY = "grant the policy that `wdrip doctor --policy` prints"
@@ -212,10 +212,9 @@ def check_bucket(bucket: Bucket, created_by: str = "`wdrip build --upload`") -> 
             raise
         problem = "is locked for an unpaid bill or for security, or has not activated OSS (UserDisable)"
         raise InvalidInput("account", problem, "check its bills and OSS in the console") from error
-    if finding := find_public_access(bucket.name, settings.acl, bucket.provider.region):
-        raise InvalidInput("bucketName", finding.message, finding.remedy)
+    notes = require_private(bucket, bucket.provider.region)
     return Finding.passed(
-        f"{bucket.name} is private, {'with' if settings.versioning else 'without'} versioning"
+        f"{bucket.name} is private, {'with' if settings.versioning else 'without'} versioning", notes
     )
 
 

@@ -70,8 +70,8 @@ SCENARIOS: dict[tuple[str, str], tuple[int, list[str]]] = {
         [_SETUP + "files_that_others_can_read_are_made_private_as_advised"],
     ),
     ("wdrip/models/config/provider.py", "wdrip up"): (1, [_STACK]),
-    ("wdrip/planning/backup/health.py", "ossutil api"): (1, [_BUCKET]),
-    ("wdrip/planning/backup/health.py", "ossutil set-acl"): (1, [_BUCKET]),
+    ("wdrip/store/public_access.py", "ossutil api"): (2, [_BUCKET]),
+    ("wdrip/store/public_access.py", "ossutil set-acl"): (1, [_BUCKET]),
     ("wdrip/planning/keys.py", "wdrip key"): (
         1,
         [

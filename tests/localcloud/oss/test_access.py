@@ -85,6 +85,7 @@ def test_anonymous_callers_get_what_the_acl_grants(bucket: Any, cloud: RunningCl
     url = f"{cloud.access.oss}/{bucket.bucket_name}/k"
 
     denied = requests.get(url, timeout=10)
+    bucket.delete_bucket_public_access_block()
     bucket.put_object_acl("k", "public-read")
     granted = requests.get(url, timeout=10)
 

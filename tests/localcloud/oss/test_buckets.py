@@ -20,6 +20,7 @@ def test_new_bucket_is_private_and_described(bucket: Any, cloud: RunningCloud) -
 
 
 def test_acl_can_be_changed(bucket: Any) -> None:
+    bucket.delete_bucket_public_access_block()
     bucket.put_bucket_acl(oss2.BUCKET_ACL_PUBLIC_READ)
 
     assert bucket.get_bucket_acl().acl == "public-read"

@@ -207,6 +207,7 @@ def test_tags_and_acl_of_an_object(bucket: Any) -> None:
     rule.add("purpose", "test")
 
     bucket.put_object_tagging("k", oss2.models.Tagging(rule))
+    bucket.delete_bucket_public_access_block()
     bucket.put_object_acl("k", oss2.OBJECT_ACL_PUBLIC_READ)
 
     assert bucket.get_object_tagging("k").tag_set.tagging_rule == {"purpose": "test"}

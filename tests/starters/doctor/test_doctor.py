@@ -115,6 +115,7 @@ def test_a_public_bucket_and_suspended_versioning(account):
     account.prepare()
     auth = oss2.Auth(account.cloud.access.access_key_id, account.cloud.access.access_key_secret)
     own = oss2.Bucket(auth, account.cloud.access.oss, account.name, is_path_style=True)
+    own.delete_bucket_public_access_block()
     own.put_bucket_acl("public-read")
     assert "set-acl" in account.check(fails=["bucket"])["bucket"]["remedy"]
     for status in ("Enabled", "Suspended"):
@@ -252,11 +253,10 @@ def test_a_semicolon_in_the_clouds_message_does_not_begin_the_remedy(account):
     assert found["remedy"].startswith("resolve it")
 
 
-def test_a_suspicious_value_in_the_clusters_file_is_a_warning(account, capsys):
+def test_a_mistake_in_the_clusters_file_is_an_error(account, capsys):
     file = account.file(backup={"copyTo": {"bucket": "acme-dr", "region": "oss-cn-beijing"}})
-    doctor.main(["--config", file, "-o", "json"])
-    config = json.loads(capsys.readouterr().out)["items"][0]
-    assert (config["status"], "backup.copyTo.region: " in config["message"]) == ("Warning", True)
+    assert doctor.main(["--config", file]) == 2
+    assert "backup.copyTo.region: " in capsys.readouterr().err
 
 
 def test_a_locked_or_unverified_account(account):

@@ -8,7 +8,6 @@ from wdrip.models.backup.health import BackupDue, BackupHealth
 from wdrip.models.backup.index import DATE_FORMAT, BackupEntry, BackupIndex, VerificationKind
 from wdrip.models.backup.timeline import Recording
 from wdrip.models.base.cron import Cron
-from wdrip.models.change_state.findings import Finding
 from wdrip.models.config.backup_policy import BackupPolicy
 
 _GRACE = timedelta(minutes=5)
@@ -120,19 +119,6 @@ def uncopied_since(index: BackupIndex) -> datetime | None:
     has_earlier_copy = len(pending) < len(copies)
     # If no backup has a copy, retention may have deleted older uncopied ones; `due_since` includes them.
     return oldest_pending.taken_at if has_earlier_copy else copy.due_since
-
-
-def find_public_access(bucket: str, acl: str, region: str = "") -> Finding | None:
-    """Return a finding if the bucket is public; None if it is private."""
-    if acl == "private":
-        return None
-    access = "read and change" if acl == "public-read-write" else "read"
-    option = f" --region {region}" if region else ""
-    return Finding(
-        f"anyone on the internet may {access} bucket {bucket} (ACL {acl}), including the Secrets in backups",
-        f"run `ossutil api put-bucket-acl --bucket {bucket}{option} --acl private`, "
-        f"or with ossutil 1.0 `ossutil set-acl oss://{bucket} private -b`",
-    )
 
 
 def _describe_overdue_copy(index: BackupIndex, policy: BackupPolicy, now: datetime) -> str:

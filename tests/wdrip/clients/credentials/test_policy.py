@@ -28,6 +28,9 @@ OPTIONAL_APIS = ("DescribeKey", "DescribeKeyPairs", "GetResourceGroup")
 OSS_ACTIONS = {
     "get_bucket_info": ["GetBucketInfo"],
     "create_bucket": ["PutBucket"],
+    "_get_bucket_config": ["GetBucketPolicyStatus"],
+    "get_bucket_public_access_block": ["GetBucketPublicAccessBlock"],
+    "put_bucket_public_access_block": ["PutBucketPublicAccessBlock"],
     "list_objects_v2": ["ListObjects"],
     "list_object_versions": ["ListObjectVersions"],
     "get_object": ["GetObject", "GetObjectVersion"],

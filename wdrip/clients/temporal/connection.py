@@ -47,7 +47,7 @@ _BAD_TLS = re.compile(
     r"|[Cc]ertificate|[Cc]lient cert|PrivateKey|TLS"
 )
 _CONNECTION_CLOSED = re.compile(
-    r"broken ?pipe|connection ?reset|stream closed|h2 protocol error", re.IGNORECASE
+    r"broken ?pipe|connection ?reset|(connection|stream) closed|h2 protocol error", re.IGNORECASE
 )
 
 

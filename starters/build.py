@@ -13,13 +13,21 @@ from starters.runtime.logging import log
 from starters.runtime.run import DONE, make_main
 from starters.shared.options import context_option
 from wdrip.errors import InvalidInput
-from wdrip.models.config.optional_addon import OPTIONAL_ADDONS, OptionalAddon
+from wdrip.models.config.optional_addon import NETWORK_POLICY, SEPARATE_ADDONS, OptionalAddon
+from wdrip.models.package import LEAVE_POLICY_PACKAGE
 
 if TYPE_CHECKING:
     from wdrip.clients.oss import Bucket
     from wdrip.package.addons import BuiltAddon
     from wdrip.package.build import BuiltPackage
     from wdrip.package.components import Source
+
+
+class _AddonChoice(click.Choice[str]):
+    def convert(self, value: str, param: click.Parameter | None, ctx: click.Context | None) -> str:
+        if value == NETWORK_POLICY.name:
+            raise InvalidInput("--addon", f"{value} has no package of its own", LEAVE_POLICY_PACKAGE)
+        return super().convert(value, param, ctx)
 
 
 @click.command(name="build")
@@ -38,7 +46,7 @@ if TYPE_CHECKING:
 )
 @click.option(
     "--addon",
-    type=click.Choice([addon.name for addon in OPTIONAL_ADDONS]),
+    type=_AddonChoice([addon.name for addon in SEPARATE_ADDONS]),
     help="Build the package of this optional add-on instead.",
 )
 @click.option(
@@ -91,7 +99,7 @@ def command(
 def _build_addon(name: str, upload: bool) -> int:
     from wdrip.package.addons import build_addon
 
-    (addon,) = (addon for addon in OPTIONAL_ADDONS if addon.name == name)
+    (addon,) = (addon for addon in SEPARATE_ADDONS if addon.name == name)
     bucket = _open_checked_bucket() if upload else None
     package = build_addon(_cache_dir(), addon, _print_progress)
     if bucket:

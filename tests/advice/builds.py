@@ -31,6 +31,8 @@ def use_small_sources(monkeypatch: pytest.MonkeyPatch, folder: Path, edition: st
             name: binary_image(program, f"/{name}")
             for name in (*CONTROL_PLANE, "kube-proxy", "pause", "coredns")
         }
+        if version != kubernetes_source.VERSION:
+            images["network-policy"] = binary_image(program, "/kube-router")
         versions = PackageVersions(kubernetes=version, **vars(companions(version)))
         return Components(source, versions, {"kubeadm": kubeadm}, {}, images, [], {})
 

@@ -69,6 +69,7 @@ def test_bucket_access_is_checked_before_the_build(
             "--from: modules: no Kubernetes 1.20.2; there are 1.34",
         ),
         (["--addon", "metrics-server", "--kubernetes", "1.37.3"], "--addon: an add-on has one package"),
+        (["--addon", "network-policy"], "--addon: network-policy has no package of its own; upload the"),
         (["--from", "elsewhere"], "'elsewhere' is not one of 'official', 'modules', 'distribution'"),
     ],
 )

@@ -13,15 +13,26 @@ from pydantic import (
 
 from wdrip.errors import PermanentError
 from wdrip.models.base.stored import Stored
+from wdrip.names import NEUTRAL_REPOSITORY
 
 ARCHITECTURE = "amd64"
 """The one architecture that packages are made for, as Go names it."""
+
+POLICY_IMAGE = f"{NEUTRAL_REPOSITORY}/network-policy:packaged"
+"""The image that enforces NetworkPolicies. Its tag is the same in every package, so each machine runs the
+version of its own package, and neither an upgrade nor a recovery has to change the DaemonSet."""
 
 REBUILD_INDEX = (
     "unless a newer wdrip reads it, delete that object, and run `wdrip build --upload --kubernetes VERSION` "
     "for each version and `wdrip build --upload --addon NAME` for each add-on"
 )
 """The remedy for a package index that cannot be read."""
+
+LEAVE_POLICY_PACKAGE = (
+    "upload the Kubernetes package again, which includes network-policy; to move a cluster to that, run "
+    "`wdrip apply` with `addons.networkPolicy` set to false, and again with true"
+)
+"""The remedy if the separate package of network-policy, which wdrip 0.6.0 built, is missing or damaged."""
 
 
 class PackageVersions(Stored):
@@ -119,6 +130,8 @@ class PackageEntry(_Entry):
 
     origin: str
     versions: PackageVersions
+    has_policy_image: bool = Field(default=False, exclude_if=lambda has_image: not has_image)
+    """True if it has `POLICY_IMAGE`. Packages of Kubernetes 1.20, and those of wdrip 0.6.0, do not."""
 
     @property
     def build_option(self) -> str:
@@ -132,7 +145,7 @@ class PackageEntry(_Entry):
 
     @property
     def images_key(self) -> str:
-        """Bucket key of the archive with only the kube-proxy and CoreDNS images. It may be missing."""
+        """Bucket key of the archive with only the images of the add-ons. It may be missing."""
         return self.key.removesuffix(".tar.gz") + "-images.tar"
 
     def for_part(self, key: str, size: int, sha256: str) -> "PackageEntry":
@@ -202,9 +215,10 @@ class PackageIndex(Stored):
             if entry.name == package:
                 return entry
         addon = package.partition("-v")[0]
-        raise PermanentError(
-            f"no package {package} in the bucket; build it with `wdrip build --addon {addon} --upload`"
-        )
+        remedy = f"build it with `wdrip build --addon {addon} --upload`"
+        if addon == "network-policy":
+            remedy = LEAVE_POLICY_PACKAGE
+        raise PermanentError(f"no package {package} in the bucket; {remedy}")
 
     def with_entry(self, entry: PackageEntry | AddonEntry) -> "PackageIndex":
         """Return a copy with `entry`, which replaces an entry of the same name."""

@@ -7,7 +7,7 @@ from pathlib import Path
 from types import MappingProxyType
 
 from wdrip.errors import PermanentError
-from wdrip.models.config.optional_addon import METRICS_SERVER, NETWORK_POLICY, OptionalAddon
+from wdrip.models.config.optional_addon import METRICS_SERVER, OptionalAddon
 from wdrip.models.package import ARCHITECTURE, AddonEntry, AddonManifest, PackagedLicence
 from wdrip.names import PACKAGES_PREFIX
 from wdrip.package.archive import Member, write_package_archive
@@ -15,17 +15,12 @@ from wdrip.package.build import MANIFEST, describe_members
 from wdrip.package.components import (
     ImageWriter,
     binary_image,
-    debian_files,
-    debian_versions,
-    layer_image,
     recipe,
 )
-from wdrip.package.debian import DebianArchive
 from wdrip.package.from_modules import build_project
 from wdrip.package.golang import Go, Project
 from wdrip.package.host import explain_unsuitable_host
-from wdrip.package.licences import debian_licences, describe, read_licences
-from wdrip.package.packet_filter_layer import TOOLS, packet_filter_layer
+from wdrip.package.licences import read_licences
 from wdrip.package.store import Report, cached, recorded_sha256
 
 
@@ -65,18 +60,6 @@ def _metrics_server(cache: Path, version: str, go: Go, report: Report) -> _Parts
     return _Parts(binary_image(built / binary, f"/{binary}"), *read_licences(built))
 
 
-def _network_policy(cache: Path, version: str, go: Go, report: Report) -> _Parts:
-    binary, module = "kube-router", "github.com/cloudnativelabs/kube-router/v2"
-    built = build_project(
-        cache, _project(binary, module, version, f"{module}/pkg/version.Version"), go, report
-    )
-    tools = debian_files(cache, "proxy-tools", TOOLS, DebianArchive(cache / "apt", report), report)
-    layer = packet_filter_layer(tools, built / binary, binary)
-    licences, texts = read_licences(built)
-    packaged, files = describe(debian_licences(tools, debian_versions(tools).items()))
-    return _Parts(layer_image(layer, f"/usr/local/bin/{binary}"), [*licences, *packaged], {**texts, **files})
-
-
 def _project(binary: str, module: str, version: str, variable: str) -> Project:
     """Describe a module with one binary. `variable` is the Go variable that holds its version."""
     return Project(
@@ -90,12 +73,12 @@ def _project(binary: str, module: str, version: str, variable: str) -> Project:
 
 
 _RECIPES: Mapping[OptionalAddon, Callable[[Path, str, Go, Report], _Parts]] = MappingProxyType(
-    {METRICS_SERVER: _metrics_server, NETWORK_POLICY: _network_policy}
+    {METRICS_SERVER: _metrics_server}
 )
 
 _BUILDER_FILES = tuple(
     Path(__file__).with_name(f"{module}.py")
-    for module in ("addons", "archive", "build", "container_image", "golang", "packet_filter_layer")
+    for module in ("addons", "archive", "build", "container_image", "golang")
 )
 """These files are part of the cache key, since they determine the result."""
 
@@ -115,7 +98,7 @@ def build_addon(
 
 
 def _assemble(target: Path, cache: Path, addon: OptionalAddon, go: Go, report: Report) -> None:
-    if obstacle := explain_unsuitable_host(needs_debian=addon == NETWORK_POLICY):
+    if obstacle := explain_unsuitable_host(needs_debian=False):
         remedy = "upload the add-on once from such a host"
         raise PermanentError(f"cannot build {addon.name}: {obstacle}", remedy=remedy)
     parts = _RECIPES[addon](cache, addon.version, go, report)

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from wdrip.errors import InvalidInput
-from wdrip.models.package import ARCHITECTURE, PackageEntry, PackageFile, PackageManifest
+from wdrip.models.package import ARCHITECTURE, POLICY_IMAGE, PackageEntry, PackageFile, PackageManifest
 from wdrip.names import PACKAGES_PREFIX
 from wdrip.package import official
 from wdrip.package.archive import Member, Members, write_package_archive
@@ -54,6 +54,7 @@ class BuiltPackage:
             architecture=self.manifest.architecture,
             origin=self.manifest.origin,
             versions=self.manifest.versions,
+            has_policy_image=POLICY_IMAGE in self.manifest.images,
         )
 
 
@@ -144,9 +145,10 @@ def _assemble(target: Path, parts: Components, report: Report) -> None:
 def _write_images(directory: Path, parts: Components) -> dict[str, Path]:
     """Write the docker-archives into `directory`, and return their paths by full image name."""
     written: dict[str, Path] = {}
-    for short, name in image_names(parts.binaries["kubeadm"], parts.versions.kubernetes).items():
-        written[name] = directory / f"{short}.tar"
-        parts.images[short](written[name], name)
+    names = image_names(parts.binaries["kubeadm"], parts.versions.kubernetes)
+    for short, write in parts.images.items():
+        written[names[short]] = directory / f"{short}.tar"
+        write(written[names[short]], names[short])
     return written
 
 

@@ -6,14 +6,17 @@ would have to unpack them twice.
 """
 
 import hashlib
+import io
 import json
+import posixpath
 import tarfile
 import tempfile
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path, PurePosixPath
-from typing import cast
+from typing import Any, cast
 
 from wdrip.errors import PermanentError
+from wdrip.models.package import ARCHITECTURE
 from wdrip.package.archive import Member, Members, write_tar
 
 _CREATED = "2020-01-01T00:00:00Z"
@@ -22,11 +25,13 @@ _PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 @dataclass(frozen=True)
 class ContainerImage:
-    """One image of one layer. `name` is complete, e.g. `wdrip.local/kube-scheduler:v1.20.2`."""
+    """One image. `name` is complete, e.g. `wdrip.local/kube-scheduler:v1.20.2`."""
 
     name: str
     layer: Members
     entrypoint: tuple[str, ...]
+    base: Members = field(default_factory=dict)
+    """Finished layers below `layer`, the lowest first, by the sha256 of their uncompressed content."""
 
 
 def write_image(target: Path, image: ContainerImage, architecture: str) -> None:
@@ -36,6 +41,7 @@ def write_image(target: Path, image: ContainerImage, architecture: str) -> None:
         layer.flush()
         layer.seek(0)
         diff_id = hashlib.file_digest(layer, "sha256").hexdigest()
+        layers = {**image.base, diff_id: Member(Path(layer.name))}
         config = json.dumps(
             {
                 "architecture": architecture,
@@ -45,19 +51,19 @@ def write_image(target: Path, image: ContainerImage, architecture: str) -> None:
                     "WorkingDir": "/",
                 },
                 "created": _CREATED,
-                "history": [{"created": _CREATED, "created_by": "wdrip build"}],
+                "history": [{"created": _CREATED, "created_by": "wdrip build"}] * len(layers),
                 "os": "linux",
-                "rootfs": {"diff_ids": [f"sha256:{diff_id}"], "type": "layers"},
+                "rootfs": {"diff_ids": [f"sha256:{digest}" for digest in layers], "type": "layers"},
             },
             sort_keys=True,
         ).encode()
         config_name = f"{hashlib.sha256(config).hexdigest()}.json"
-        layer_name = f"{diff_id}.tar"
-        manifest = [{"Config": config_name, "Layers": [layer_name], "RepoTags": [image.name]}]
+        files = {f"{digest}.tar": member for digest, member in layers.items()}
+        manifest = [{"Config": config_name, "Layers": list(files), "RepoTags": [image.name]}]
         members = {
             "manifest.json": Member(json.dumps(manifest).encode()),
             config_name: Member(config),
-            layer_name: Member(Path(layer.name)),
+            **files,
         }
         with target.open("wb") as archive:
             write_tar(archive, members)
@@ -78,25 +84,61 @@ def _read_members(source: Path) -> dict[str, Member]:
     return members
 
 
-def write_renamed(target: Path, source: Path, name: str) -> None:
-    """Copy a docker-archive of one image to `target` under another name.
+def _read_image(source: Path) -> tuple[dict[str, Member], dict[str, Any]]:
+    """Return the members of a docker-archive, and its image's entry in `manifest.json`.
 
     Raises PermanentError when `source` holds several images or is not a docker-archive.
     """
     try:
         members = _read_members(source)
-        manifest = json.loads(cast("bytes", members["manifest.json"].source or b""))
+        manifest = json.loads(_content(members, "manifest.json"))
     except KeyError as missing:
         raise PermanentError(f"{source.name} is not a docker-archive: it lacks {missing}") from missing
     except (tarfile.TarError, ValueError) as error:
         raise PermanentError(f"{source.name} is not a docker-archive: {error}") from error
     if not isinstance(manifest, list) or len(manifest) != 1:
         raise PermanentError(f"{source.name} does not hold exactly one image")
+    return members, manifest[0]
+
+
+def _content(members: Members, path: str) -> bytes:
+    """Return a member's content. Docker writes a link in place of a layer that the archive already has."""
+    member = members[path]
+    if member.link is not None:
+        member = members[posixpath.normpath(posixpath.join(posixpath.dirname(path), member.link))]
+    return cast("bytes", member.source or b"")
+
+
+def write_with_program(target: Path, source: Path, name: str, program: Path, *, instead_of: str) -> None:
+    """Write an image that runs `program` on the base layers of a published docker-archive.
+
+    instead_of: the source's own program in /usr/local/bin, whose layer is left out.
+    Raises PermanentError as `write_renamed` does.
+    """
+    members, entry = _read_image(source)
+    diff_ids = json.loads(_content(members, entry["Config"]))["rootfs"]["diff_ids"]
+    base: dict[str, Member] = {}
+    for path, diff_id in zip(entry["Layers"], diff_ids, strict=True):
+        layer = _content(members, path)
+        with tarfile.open(fileobj=io.BytesIO(layer)) as files:
+            if f"usr/local/bin/{instead_of}" not in map(posixpath.normpath, files.getnames()):
+                base[diff_id.removeprefix("sha256:")] = Member(layer)
+    path = f"usr/local/bin/{program.name}"
+    image = ContainerImage(name, {path: Member(program, mode=0o755)}, (f"/{path}",), base)
+    write_image(target, image, ARCHITECTURE)
+
+
+def write_renamed(target: Path, source: Path, name: str) -> None:
+    """Copy a docker-archive of one image to `target` under another name.
+
+    Raises PermanentError when `source` holds several images or is not a docker-archive.
+    """
+    members, entry = _read_image(source)
     # Other descriptions of the same image would still hold the first name: an older one, and OCI's, which
     # containerd prefers. Docker writes all of them since 25.
     for other in ("repositories", "index.json", "oci-layout"):
         members.pop(other, None)
-    manifest[0]["RepoTags"] = [name]
+    manifest = [entry | {"RepoTags": [name]}]
     members["manifest.json"] = Member(json.dumps(manifest, sort_keys=True).encode())
     with target.open("wb") as output:
         write_tar(output, members)

@@ -17,7 +17,7 @@ _ONLY_FOR_MASTERS = (
     *("bin/etcd", "bin/etcdctl", "bin/etcdutl"),
     *(f"images/{component}.tar" for component in CONTROL_PLANE),
 )
-_ADDON_IMAGES = ("images/coredns.tar", "images/kube-proxy.tar")
+_ADDON_IMAGES = ("images/coredns.tar", "images/kube-proxy.tar", "images/network-policy.tar")
 
 
 def extract_binary(built: BuiltPackage, binary: str, target: Path) -> None:

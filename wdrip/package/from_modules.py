@@ -6,8 +6,9 @@ from pathlib import Path
 from typing import NamedTuple
 
 from wdrip.models.base.version import minor
+from wdrip.models.config.optional_addon import NETWORK_POLICY, OLDEST_KUBERNETES
 from wdrip.models.package import PackagedLicence, PackageVersions
-from wdrip.package import golang
+from wdrip.package import golang, network_policy
 from wdrip.package.components import (
     CONTROL_PLANE,
     KUBERNETES_BINARIES,
@@ -240,8 +241,11 @@ def components(
     built = dict(prebuilt.binaries)
     licences: list[PackagedLicence] = []
     texts: dict[str, Path] = {}
-    for project in to_build:
-        directory = build_project(cache, project, go, report)
+    builds = [(project, go) for project in to_build]
+    if versions.coredns and minor(versions.kubernetes) >= OLDEST_KUBERNETES:
+        builds.append((network_policy.project(versions.coredns), network_policy.SharingGo(cache, report)))
+    for project, toolchain in builds:
+        directory = build_project(cache, project, toolchain, report)
         built |= {name: directory / name for name in project.programs}
         described, files = read_licences(directory)
         licences += described
@@ -253,6 +257,9 @@ def components(
     images["kube-proxy"] = layer_image(
         packet_filter_layer(tools, built["kube-proxy"], "kube-proxy"), "/usr/local/bin/kube-proxy"
     )
+    if firewall := built.pop(network_policy.PROGRAM, None):
+        layer = packet_filter_layer(tools, firewall, firewall.name)
+        images[NETWORK_POLICY.name] = layer_image(layer, f"/usr/local/bin/{firewall.name}")
     images["coredns"] = binary_image(built["coredns"], "/coredns")
     images["pause"] = binary_image(PAUSE, "/pause")
     in_images = {*CONTROL_PLANE, "kube-proxy", "coredns"}

@@ -2,8 +2,10 @@
 
 from pathlib import Path
 
+from wdrip.models.base.version import minor
+from wdrip.models.config.optional_addon import NETWORK_POLICY, OLDEST_KUBERNETES
 from wdrip.models.package import ARCHITECTURE, PackageVersions
-from wdrip.package import official
+from wdrip.package import network_policy, official
 from wdrip.package.components import (
     CONTROL_PLANE,
     KUBERNETES_BINARIES,
@@ -17,6 +19,7 @@ from wdrip.package.components import (
     recipe,
     renamed_image,
 )
+from wdrip.package.container_image import write_with_program
 from wdrip.package.licences import Found, describe
 from wdrip.package.store import Report, cached
 from wdrip.package.versions import Companions, companions
@@ -38,6 +41,8 @@ def collect(cache: Path, version: str, site: official.OfficialSite, report: Repo
     etcd = site.fetch(official.etcd(table.etcd, ARCHITECTURE))
     coredns = site.fetch(official.coredns(table.coredns, ARCHITECTURE))
     crictl = site.fetch(official.crictl(table.crictl, ARCHITECTURE)) if table.crictl else None
+    router_version = network_policy.VERSION if minor(version) >= OLDEST_KUBERNETES else None
+    router = site.fetch(official.kube_router(router_version, ARCHITECTURE)) if router_version else None
 
     def unpack(target: Path) -> None:
         report("unpacking the downloads")
@@ -52,18 +57,25 @@ def collect(cache: Path, version: str, site: official.OfficialSite, report: Repo
         official.unpack(coredns, {"coredns": "coredns"}, target)
         if crictl is not None:
             official.unpack(crictl, {"crictl": "crictl"}, target)
+        if router is not None:
+            official.unpack(router, {network_policy.PROGRAM: network_policy.PROGRAM}, target)
         (target / "runc").write_bytes(runc.read_bytes())
 
-    key = recipe(version, table, Path(__file__))
+    key = recipe(version, table, router_version, Path(__file__))
     parts = cached(cache / "kubernetes" / f"{version}-official-{key}", unpack, report)
     images: dict[str, ImageWriter] = {name: renamed_image(parts / f"{name}.tar") for name in _ARCHIVED_IMAGES}
     images["coredns"] = binary_image(parts / "coredns", "/coredns")
     images["pause"] = binary_image(PAUSE, "/pause")
+    if router is not None:
+        # kube-router calls iptables and ipset, which kube-proxy's image has.
+        images[NETWORK_POLICY.name] = lambda target, name: write_with_program(
+            target, parts / "kube-proxy.tar", name, parts / network_policy.PROGRAM, instead_of="kube-proxy"
+        )
     names = (*KUBERNETES_BINARIES, *RUNTIME_BINARIES, *etcd_binaries(table.etcd), "runc")
     binaries = {name: parts / name for name in names}
     if table.crictl is not None:
         binaries["crictl"] = parts / "crictl"
-    licences, texts = describe(_project_licences(version, table))
+    licences, texts = describe(_project_licences(version, table, router_version))
     return Components(
         origin="official",
         versions=PackageVersions(kubernetes=version, **vars(table)),
@@ -75,7 +87,7 @@ def collect(cache: Path, version: str, site: official.OfficialSite, report: Repo
     )
 
 
-def _project_licences(version: str, table: Companions) -> list[Found]:
+def _project_licences(version: str, table: Companions, router: str | None) -> list[Found]:
     """All projects use Apache-2.0. They publish the licences of their dependencies themselves."""
     projects = {
         "k8s.io/kubernetes": version,
@@ -85,6 +97,7 @@ def _project_licences(version: str, table: Companions) -> list[Found]:
         "github.com/containernetworking/plugins": table.cni,
         "github.com/coredns/coredns": table.coredns,
         "sigs.k8s.io/cri-tools": table.crictl,
+        "github.com/cloudnativelabs/kube-router": router,
     }
     return [
         Found(what, release, declared="Apache-2.0")

@@ -5,6 +5,8 @@ from pathlib import Path
 
 from wdrip.errors import PermanentError
 from wdrip.models.base.version import minor
+from wdrip.models.config.optional_addon import NETWORK_POLICY
+from wdrip.models.package import POLICY_IMAGE
 from wdrip.names import NEUTRAL_REPOSITORY
 from wdrip.package.components import CONTROL_PLANE
 from wdrip.package.versions import companions
@@ -19,7 +21,8 @@ def image_names(kubeadm: Path, version: str) -> dict[str, str]:
     tags = dict.fromkeys((*CONTROL_PLANE, "kube-proxy"), f"v{version}")
     tags["coredns"] = table.coredns if minor(table.coredns) < (1, 8) else f"v{table.coredns}"
     tags["pause"] = find_pause_tag(kubeadm, table.pause)
-    return {short: f"{NEUTRAL_REPOSITORY}/{short}:{tag}" for short, tag in tags.items()}
+    names = {short: f"{NEUTRAL_REPOSITORY}/{short}:{tag}" for short, tag in tags.items()}
+    return names | {NETWORK_POLICY.name: POLICY_IMAGE}
 
 
 def find_pause_tag(kubeadm: Path, usual: str) -> str:

@@ -96,6 +96,11 @@ def coredns(version: str, architecture: str) -> Download:
     return _release("coredns/coredns", f"v{version}", name, f"{name}.sha256")
 
 
+def kube_router(version: str, architecture: str) -> Download:
+    name = f"kube-router_{version}_linux_{architecture}.tar.gz"
+    return _release("cloudnativelabs/kube-router", f"v{version}", name, "checksums.txt")
+
+
 class OfficialSite:
     """Downloads published files into the cache, through `opener`.
 

@@ -10,7 +10,7 @@ import tempfile
 from pathlib import Path
 
 from tests.e2e.first_day import images
-from wdrip.package import from_modules
+from wdrip.package import from_modules, network_policy
 from wdrip.package.components import recipe
 from wdrip.package.golang import Go
 from wdrip.package.store import cached
@@ -31,13 +31,15 @@ def build_releases(cache: Path) -> Path:
         ("containernetworking/plugins", from_modules.cni_plugins(table.cni), _cni_plugins),
         ("kubernetes-sigs/cri-tools", from_modules.crictl(table.crictl), _crictl),
         ("coredns/coredns", from_modules.coredns(table.coredns), _coredns),
+        ("cloudnativelabs/kube-router", network_policy.project(table.coredns), _kube_router),
         ("etcd-io/etcd", from_modules.etcd(table.etcd), _etcd),
     )
 
     def build(root: Path) -> None:
         subprocess.run([_APT_INSTALL, "gpg", "gpg-agent"], check=True)
         for repository, project, script in projects:
-            built = from_modules.build_project(cache, project, Go(cache, print), print)
+            toolchain = network_policy.SharingGo if project.name == network_policy.PROGRAM else Go
+            built = from_modules.build_project(cache, project, toolchain(cache, print), print)
             release = root / f"github.com/{repository}/releases/download/v{project.version}"
             with tempfile.TemporaryDirectory() as stage:
                 Path(stage, "bin").mkdir()
@@ -49,7 +51,7 @@ def build_releases(cache: Path) -> Path:
             images.write_images(cache, Path(stage, "conda/bin"), VERSION)
             _publish(root / f"dl.k8s.io/v{VERSION}", _kubernetes(), stage)
 
-    key = recipe(table, Path(__file__), Path(images.__file__))
+    key = recipe(table, network_policy.VERSION, Path(__file__), Path(images.__file__))
     return cached(cache / "mirrors" / f"releases-{key}", build, print)
 
 
@@ -115,6 +117,15 @@ def _coredns(version: str) -> str:
     """Makefile.release: the tag has a `v`, and the name has none."""
     name = f"coredns_{version}_linux_amd64.tgz"
     return f'{_PACK} {name} -C "$1/bin" coredns; sha256sum {name} >{name}.sha256'
+
+
+def _kube_router(version: str) -> str:
+    """.goreleaser.yml: one list has the checksums of all platforms. The program here is only the firewall."""
+    return f"""
+        {_PACK} kube-router_{version}_linux_amd64.tar.gz -C "$1/bin" kube-router
+        touch kube-router_{version}_linux_arm64.tar.gz
+        sha256sum kube-router_* >checksums.txt
+    """
 
 
 def _etcd(version: str) -> str:

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from urllib3 import HTTPResponse
 
-from wdrip.package import official
+from wdrip.package import network_policy, official
 from wdrip.package.archive import Member, Members, write_tar
 from wdrip.package.container_image import ContainerImage, write_image
 from wdrip.package.official import Download
@@ -49,7 +49,10 @@ def image(name: str) -> bytes:
         path = Path(scratch) / "image.tar"
         published = f"registry.test/{name}-amd64:v1.37.3"
         layer = {f"usr/local/bin/{name}": Member(PROGRAM, mode=0o755)}
-        write_image(path, ContainerImage(published, layer, (f"/usr/local/bin/{name}",)), "amd64")
+        tools = io.BytesIO()
+        write_tar(tools, {"usr/sbin/ipset": Member(b"ipset")})
+        base = {hashlib.sha256(tools.getvalue()).hexdigest(): Member(tools.getvalue())}
+        write_image(path, ContainerImage(published, layer, (f"/usr/local/bin/{name}",), base), "amd64")
         return path.read_bytes()
 
 
@@ -89,6 +92,8 @@ class Downloads:
         self.publish(official.coredns(table.coredns, "amd64"), packed({"coredns": Member(b"coredns")}))
         crictl = official.crictl(table.crictl or "", "amd64")
         self.publish(crictl, packed({"crictl": Member(b"crictl")}))
+        router = official.kube_router(network_policy.VERSION, "amd64")
+        self.publish(router, packed({"kube-router": Member(b"kube-router"), "LICENSE": Member(b"")}))
         self.files["https://dl.k8s.io/release/stable-1.37.txt"] = b"v1.37.3"
 
     def publish(self, download: Download, content: bytes) -> None:

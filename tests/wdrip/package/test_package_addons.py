@@ -7,9 +7,8 @@ from pathlib import Path
 import pytest
 
 from wdrip.errors import PermanentError
-from wdrip.models.config.optional_addon import OPTIONAL_ADDONS
+from wdrip.models.config.optional_addon import SEPARATE_ADDONS
 from wdrip.models.package import AddonManifest
-from wdrip.package import addons
 from wdrip.package.addons import BuiltAddon, build_addon
 from wdrip.package.golang import Go, Project
 from wdrip.package.licences import Found, write_licences
@@ -25,22 +24,12 @@ class _Go(Go):
         write_licences(target, [Found("m.test/x", "1.0", declared="MIT")])
 
 
-@pytest.fixture(autouse=True)
-def tools(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Debian's packages are one file here."""
-    root = tmp_path / "tools/root"
-    (root / "usr/sbin").mkdir(parents=True)
-    (root / "usr/sbin/ipset").write_text("ipset")
-    (root.parent / "versions").write_text("ipset 7.17\n")
-    monkeypatch.setattr(addons, "debian_files", lambda *_: root)
-
-
 def built(cache: Path, said: list[str]) -> list[BuiltAddon]:
-    return [build_addon(cache, addon, said.append, _Go) for addon in OPTIONAL_ADDONS]
+    return [build_addon(cache, addon, said.append, _Go) for addon in SEPARATE_ADDONS]
 
 
 def test_package_holds_the_image_that_the_add_ons_objects_name(tmp_path: Path) -> None:
-    for addon, package in zip(OPTIONAL_ADDONS, built(tmp_path, []), strict=True):
+    for addon, package in zip(SEPARATE_ADDONS, built(tmp_path, []), strict=True):
         with tarfile.open(package.archive) as archive:
             names = [getname for getname in archive.getnames() if getname.endswith((".tar", ".json"))]
             assert names == [f"images/{addon.name}.tar", "manifest.json"]
@@ -59,11 +48,11 @@ def test_package_holds_the_image_that_the_add_ons_objects_name(tmp_path: Path) -
 def test_add_on_is_built_once(tmp_path: Path) -> None:
     said: list[str] = []
     assert built(tmp_path, said) == built(tmp_path, said)
-    assert sum("compiling" in line for line in said) == len(OPTIONAL_ADDONS)
+    assert sum("compiling" in line for line in said) == len(SEPARATE_ADDONS)
 
 
 def test_unsuitable_host_is_reported_before_anything_is_fetched(tmp_path: Path, monkeypatch) -> None:
     monkeypatch.setattr("platform.machine", lambda: "aarch64")
-    for addon in OPTIONAL_ADDONS:
+    for addon in SEPARATE_ADDONS:
         with pytest.raises(PermanentError, match=f"{addon.name}: .* on amd64, but .* aarch64"):
             build_addon(tmp_path, addon, pytest.fail, _Go)

@@ -1,4 +1,5 @@
 import hashlib
+import io
 import json
 import tarfile
 from pathlib import Path
@@ -56,6 +57,7 @@ def test_package_holds_what_a_machine_installs(workshop: Workshop) -> None:
         "images/kube-controller-manager.tar",
         "images/kube-proxy.tar",
         "images/kube-scheduler.tar",
+        "images/network-policy.tar",
         "images/pause.tar",
         "manifest.json",
     ]
@@ -88,6 +90,7 @@ def test_images_have_kubeadms_names_and_coredns_has_its_own_version(workshop: Wo
         "wdrip.local/kube-controller-manager:v1.37.3",
         "wdrip.local/kube-proxy:v1.37.3",
         "wdrip.local/kube-scheduler:v1.37.3",
+        "wdrip.local/network-policy:packaged",
         "wdrip.local/pause:3.10.2",
     ]
     inside = workshop.cache / "kube-proxy.tar"
@@ -96,6 +99,22 @@ def test_images_have_kubeadms_names_and_coredns_has_its_own_version(workshop: Wo
         content = archive.extractfile("manifest.json")
         assert content is not None
         assert json.load(content)[0]["RepoTags"] == ["wdrip.local/kube-proxy:v1.37.3"]
+
+
+def test_policy_image_runs_kube_router_with_the_tools_of_kube_proxys_image(workshop: Workshop) -> None:
+    built = workshop.build()
+    assert built.entry.has_policy_image
+    with tarfile.open(fileobj=io.BytesIO(contents(built.archive)["images/network-policy.tar"][1])) as archive:
+        files = {member.name: archive.extractfile(member).read() for member in archive}
+    (entry,) = json.loads(files["manifest.json"])
+    config, layers = json.loads(files[entry["Config"]]), [files[name] for name in entry["Layers"]]
+    assert config["config"]["Entrypoint"] == ["/usr/local/bin/kube-router"]
+    assert config["rootfs"]["diff_ids"] == [f"sha256:{hashlib.sha256(one).hexdigest()}" for one in layers]
+    programs = []
+    for layer in layers:
+        with tarfile.open(fileobj=io.BytesIO(layer)) as archive:
+            programs += [member.name for member in archive if member.isfile()]
+    assert programs == ["usr/sbin/ipset", "usr/local/bin/kube-router"]
 
 
 def test_second_run_uses_no_network_and_gives_the_same(workshop: Workshop) -> None:

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from localcloud.images import default_cache
+from wdrip.models.package import POLICY_IMAGE
 from wdrip.package import NEWEST_VERSION, OLDEST_VERSION
 from wdrip.package.build import BuiltPackage, build_package
 from wdrip.package.flags import listed_flags, with_arguments
@@ -86,7 +87,9 @@ def test_listed_flags_are_those_of_the_binaries(built: BuiltPackage) -> None:
 def test_images_have_the_names_that_kubeadm_lists(built: BuiltPackage, unpacked: Path) -> None:
     options = ["--image-repository=wdrip.local", f"--kubernetes-version={built.manifest.versions.kubernetes}"]
     listed = output(unpacked / "bin/kubeadm", "config", "images", "list", *options).split()
-    assert built.manifest.images == sorted(name for name in listed if "/etcd:" not in name)
-    if built.manifest.versions.kubernetes != OLDEST_VERSION:
+    is_oldest = built.manifest.versions.kubernetes == OLDEST_VERSION
+    expected = [name for name in listed if "/etcd:" not in name] + ([] if is_oldest else [POLICY_IMAGE])
+    assert built.manifest.images == sorted(expected)
+    if not is_oldest:
         # As in a patch release whose pause differs from that of its minor version.
         assert f"wdrip.local/pause:{find_pause_tag(unpacked / 'bin/kubeadm', '3.10.9')}" in listed

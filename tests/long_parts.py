@@ -133,8 +133,9 @@ PARTS = {
         25,
         _e2e("newest", "lived_in"),
         _BOTH,
-        ("metrics-server", "network-policy"),
+        ("metrics-server",),
     ),
+    "pod-isolation": Part("NetworkPolicies and the metadata service", 10, _e2e("pod_isolation"), _BOTH),
     "minor-versions": Part(
         "each minor version: a worker node, a backup, a recovery", 35, _e2e("minor_versions"), KNOWN_RELEASES
     ),

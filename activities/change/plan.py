@@ -5,6 +5,7 @@ from dataclasses import asdict
 
 from temporalio import activity
 
+from activities.api.session import cluster_api
 from activities.change.local_data import with_local_data
 from activities.change.preflight.run import check_rollback, run_preflight
 from activities.create.validation import require_size
@@ -21,11 +22,13 @@ from activities.store.secrets import read_bundle
 from activities.support import clock
 from activities.support.clients import ActivityGroup, Clients
 from wdrip.clients.ecs import EcsClient, is_image_family
-from wdrip.errors import InvalidInput
+from wdrip.errors import InvalidInput, WdripError
+from wdrip.models.base.version import minor
 from wdrip.models.change.plan import ChangePlan, ChangeRequest, PlanTask
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.node_setup import NodeSetup
+from wdrip.models.config.optional_addon import OLDEST_KUBERNETES
 from wdrip.models.config.provider import Provider
 from wdrip.models.observation.cluster import MachineState
 from wdrip.models.package import PackageVersions
@@ -38,7 +41,9 @@ from wdrip.planning.change.machines import (
     with_machines,
 )
 from wdrip.planning.change.plan import plan_request, require_well_formed, with_findings, with_plan_digest
+from wdrip.planning.change.pod_network import LIST_POLICIES, begins_enforcing, warn_of_policies
 from wdrip.planning.change.rollback import plan_finalize, plan_rollback, require_rollback
+from wdrip.planning.create.optional_addons import choose_policy_package
 from wdrip.planning.create.safe_defaults import describe_obstacles
 from wdrip.planning.etcd.quorum import has_quorum
 from wdrip.store.backups import BackupStore
@@ -96,6 +101,7 @@ def _plan_forward(
 ) -> ChangePlan:
     """Validate and plan an upgrade or a new configuration, and add the findings of the preflight checks."""
     provider, bucket = clients.provider(record.provider), clients.bucket(record.provider)
+    packages = read_package_index(bucket).packages
     notes: list[str] = []
     if (config := request.config) is not None:
         _require_valid_config(clients, provider, record, config, has_upload=bool(request.setup_reference))
@@ -104,18 +110,24 @@ def _plan_forward(
         )
         request = with_value(request, "config.iaas.image", image)
     elif request.safe_defaults:
-        request = request.model_copy(update={"config": with_safe_defaults(record.config, record.software)})
-        notes = list(describe_obstacles(record.config, record.software))
+        # If the cluster's own package is too old to enforce NetworkPolicies, another one provides the image.
+        package = record.software
+        if minor(record.kubernetes_version) >= OLDEST_KUBERNETES:
+            package = choose_policy_package([package, *packages]) or package
+        request = request.model_copy(update={"config": with_safe_defaults(record.config, package)})
+        notes = list(describe_obstacles(record.config, package))
     plan = plan_request(
         record,
         request,
-        read_package_index(bucket).packages,
+        packages,
         provider.version_policy,
         find_software=lambda: find_package(record, bucket),
         has_outdated_masters=bool(list_outdated_masters(record, machines)),
         has_outdated_workers=has_worker_of_other_version(record, machines),
     )
     warnings = warn_of_policy(bucket, record, (plan.config or record.config).backup, clock.now())
+    if request.config and begins_enforcing(record.config, request.config):
+        warnings = [*warnings, *_warn_of_network_policies(clients, record)]
     plan = plan.model_copy(update={"warnings": [*warnings, *plan.warnings], "notes": [*plan.notes, *notes]})
     if not plan.stages:
         return plan
@@ -127,6 +139,14 @@ def _plan_forward(
         )
         plan = plan.model_copy(update={"notes": [*plan.notes, *notes]})
     return with_findings(plan, run_preflight(clients, record, plan.stages), request.ignored_checks)
+
+
+def _warn_of_network_policies(clients: Clients, record: ClusterRecord) -> list[str]:
+    try:
+        with cluster_api(clients, record) as api:
+            return warn_of_policies(api.list_network_policies())
+    except WdripError as error:
+        return [f"cannot tell which NetworkPolicies begin to block traffic ({error}); run `{LIST_POLICIES}`"]
 
 
 def _require_valid_config(

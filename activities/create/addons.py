@@ -21,7 +21,7 @@ from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.clients.kubernetes.objects.addons import addon_pod, daemon_set_addon, deployment_addon
 from wdrip.errors import PermanentError, TemporaryError, WdripError
 from wdrip.models.cluster.record import ClusterRecord
-from wdrip.models.config.optional_addon import NETWORK_POLICY, OptionalAddon, addons_of_packages
+from wdrip.models.config.optional_addon import NETWORK_POLICY, OptionalAddon, enabled_addons
 from wdrip.models.observation.addon import AddonHealth, addons_unknown
 from wdrip.nodes import operations
 from wdrip.planning.create import addons as planning
@@ -63,7 +63,7 @@ class Addons(ActivityGroup):
     def apply_addons(self, record: ClusterRecord) -> None:
         """Create the optional add-ons' objects. This runs only once, so users' later edits are preserved."""
         with cluster_api(self._clients, record) as api:
-            for addon in addons_of_packages(record.addon_packages):
+            for addon in enabled_addons(record.config.addons):
                 for manifest in render_addon(self._clients, record, addon):
                     api.apply(manifest)
 
@@ -74,7 +74,7 @@ class Addons(ActivityGroup):
         Raises PermanentError with the failing pod and the last line of its log.
         """
         with cluster_api(self._clients, record) as api:
-            optional = {addon.name: addon.kind for addon in addons_of_packages(record.addon_packages)}
+            optional = {addon.name: addon.kind for addon in enabled_addons(record.config.addons)}
             watch = AddonWatch(api, lambda: check_services(self._clients, record), {**_REQUIRED, **optional})
             try:
                 wait_for("the add-ons to be Ready", watch.poll, _REMEDY)
@@ -127,7 +127,7 @@ class Addons(ActivityGroup):
 def render_addon(clients: Clients, record: ClusterRecord, addon: OptionalAddon) -> list[dict[str, Any]]:
     """Return the objects of an optional add-on, in the order in which they are created."""
     if addon == NETWORK_POLICY:
-        return render_network_policy(str(record.config.network.svccidr))
+        return render_network_policy(str(record.config.network.svccidr), record.addon_packages)
     bundle = read_bundle(clients, record)
     server = issue_server_chain(bundle, METRICS_SERVER_HOST, (METRICS_SERVER_HOST,))
     return render_metrics_server(bundle.ca_bundle, server.certificate, server.key)

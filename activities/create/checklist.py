@@ -24,7 +24,7 @@ from wdrip.infrastructure.template import stack_template
 from wdrip.models.base.version import minor
 from wdrip.models.change_state.findings import Finding
 from wdrip.models.config.cluster import ClusterConfig
-from wdrip.models.config.optional_addon import enabled_addons
+from wdrip.models.config.optional_addon import NETWORK_POLICY, list_addon_packages
 from wdrip.models.config.provider import Provider
 from wdrip.models.package import PackageEntry
 from wdrip.planning.create import arguments, availability
@@ -274,8 +274,10 @@ def require_software(config: ClusterConfig, provider: Provider, bucket: Bucket) 
     """Choose the package. Raises InvalidInput unless it has the requested versions, arguments and add-ons."""
     index = read_package_index(bucket)
     choice = choose_package(config, index.packages, provider.version_policy)
-    require_addons(config, choice.package.versions.kubernetes, [addon.name for addon in index.addons])
-    addons = [index.addon(addon.package) for addon in enabled_addons(config.addons)]
+    available = [addon.name for addon in index.addons]
+    has_image = choice.package.has_policy_image or NETWORK_POLICY.package in available
+    require_addons(config, choice.package.versions.kubernetes, available, has_policy_image=has_image)
+    addons = [index.addon(name) for name in list_addon_packages(config.addons, choice.package)]
     require_trusted(provider, bucket, [choice.package, *addons])
     require_arguments(config, bucket, choice.package)
     return choice

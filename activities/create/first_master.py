@@ -69,7 +69,9 @@ class Bootstrap(ActivityGroup):
         """Write the machine's CNI configuration from its Node's pod range."""
         network = task.record.config.network
         name, pod_cidr = task.machine.node_name, str(network.podcidr)
-        configure = operations.configure_pod_network(name, pod_cidr, network.net_mask)
+        configure = operations.configure_pod_network(
+            name, pod_cidr, network.net_mask, block_metadata=network.block_metadata
+        )
         forward = operations.forward_api_service(str(network.svccidr), task.machine.private_ip)
         run_both(partial(self._run, task, configure), partial(self._run, task, forward))
 

@@ -29,12 +29,14 @@ from wdrip.models.base import patterns
 from wdrip.models.change_state.template import Transition
 from wdrip.models.cluster.record import ClusterRecord, MachineRecord
 from wdrip.models.config.cluster import ClusterConfig
-from wdrip.models.package import AddonEntry, PackageEntry
+from wdrip.models.config.optional_addon import needs_policy_image
+from wdrip.models.package import POLICY_IMAGE, AddonEntry, PackageEntry
 from wdrip.nodes import change_operations, operations
 from wdrip.nodes.api_server import api_server_files
 from wdrip.nodes.launcher import NodeOperation
 from wdrip.nodes.registries import configure_registries
 from wdrip.planning.change.addons import list_other_image_sources
+from wdrip.planning.create.optional_addons import NO_POLICY_IMAGE, choose_policy_package, suggest_upload
 from wdrip.security.machine_files import encrypt_for_machine, kubelet_archive, master_archive, worker_archive
 from wdrip.store.keys.package_hashes import require_trusted
 
@@ -145,6 +147,8 @@ def install_package(clients: Clients, task: NodeTask, *, wait_for_images: bool =
         load_images(clients, task, find_trusted_package(clients, record), with_kubeadm=True)
     _load_other_images(clients, task)
     install_addons(clients, task, addons)
+    if not package.has_policy_image and (source := find_policy_package(clients, record)):
+        load_policy_image(clients, task, source)
 
 
 def _load_other_images(clients: Clients, task: NodeTask) -> None:
@@ -158,16 +162,37 @@ def _load_other_images(clients: Clients, task: NodeTask) -> None:
 
 
 def load_images(
-    clients: Clients, task: NodeTask, package: PackageEntry, *, with_kubeadm: bool = False
+    clients: Clients, task: NodeTask, package: PackageEntry, *, with_kubeadm: bool = False, only: str = ""
 ) -> None:
-    """Give the machine the kube-proxy and CoreDNS images of a package other than the installed one."""
+    """Give the machine images of a package other than the installed one; see `change_operations`."""
     choose = choose_worker_archive if with_kubeadm else choose_images_archive
     archive = choose(clients, task.record, package)
     bucket = clients.bucket(task.record.provider)
     url = bucket.presigned_get(archive.key, URL_SECONDS)
     repository = image_repository(task.record.config)
-    operation = change_operations.load_images(url, archive, repository, with_kubeadm=with_kubeadm)
+    operation = change_operations.load_images(url, archive, repository, with_kubeadm=with_kubeadm, only=only)
     run(clients, task, with_package_remedy(operation, bucket.name, archive))
+
+
+def find_policy_package(clients: Clients, record: ClusterRecord) -> PackageEntry | None:
+    """Find a trusted package with the image that enforces NetworkPolicies; None if the cluster needs none.
+
+    It is the cluster's own package, unless an earlier wdrip has built that one.
+    """
+    if not needs_policy_image(record.config.addons, record.addon_packages):
+        return None
+    uploads = read_package_index(clients.bucket(record.provider)).packages
+    package = choose_policy_package([record.software, *uploads])
+    if package is None:
+        raise PermanentError(
+            f"addons.networkPolicy: {NO_POLICY_IMAGE}", remedy=suggest_upload(record.kubernetes_version)
+        )
+    return find_trusted_package(clients, record, package)
+
+
+def load_policy_image(clients: Clients, task: NodeTask, package: PackageEntry) -> None:
+    """Give the machine this package's image that enforces NetworkPolicies, unless it has one."""
+    load_images(clients, task, package, only=POLICY_IMAGE)
 
 
 def install_addons(clients: Clients, task: NodeTask, addons: Sequence[AddonEntry]) -> None:

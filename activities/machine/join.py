@@ -90,11 +90,17 @@ class NodeJoiner:
             self.run(node, join)
             return
         # Start the pod network during the join, or the Node would take ten seconds longer to become Ready.
-        name, pod_cidr = node.machine.node_name, str(node.record.config.network.podcidr)
-        early_network = operations.configure_pod_network(name, pod_cidr, deadline_seconds=0)
+        network = node.record.config.network
+        configure = partial(
+            operations.configure_pod_network,
+            node.machine.node_name,
+            str(network.podcidr),
+            block_metadata=network.block_metadata,
+        )
+        early_network = configure(deadline_seconds=0)
         run_parallel([partial(self.run, node, join), partial(self.run, node, early_network)], 2)
         # The early call only starts the service. This one waits until the network is configured.
-        self.run(node, operations.configure_pod_network(name, pod_cidr))
+        self.run(node, configure())
 
 
 def _identity(node: NodeTask, pool: str = "", spec: NodePoolSpec | None = None) -> NodeIdentity:

@@ -135,6 +135,7 @@ def _observe(clients: Clients, record: ClusterRecord, memory: Memory, mounts: Mo
         node_pools=view.node_pools if view else None,
         crds=view.crds if view else None,
         addons=view.addons if view else None,
+        unenforced_policies=view.unenforced_policies if view else (),
         leaders=dict(view.leaders) if view and view.leaders is not None else None,
         api_servers=view.api_servers if view else None,
         join_problem=view.join_problem if view else "",
@@ -257,7 +258,15 @@ def observe_api(
 
     def read(api: ClusterApi) -> ApiView:
         cache = WorkloadCache(record.uid, prepare_watch)
-        return read_api(api, record.uid, machines, failed_removals, check_joins=check_joins, cache=cache)
+        return read_api(
+            api,
+            record.uid,
+            machines,
+            failed_removals,
+            check_joins=check_joins,
+            cache=cache,
+            enforces_policies=bool(record.config.addons.network_policy),
+        )
 
     try_once = partial(_try_api, clients, record, read, slow=patient)
     tries = [try_once()]

@@ -33,7 +33,7 @@ from wdrip.clients.kubernetes.transport import REQUEST_SECONDS, Json
 from wdrip.errors import WdripError
 from wdrip.models.api.resources import MASTER_SET_CRD, NODE_POOL_CRD
 from wdrip.models.api.stored_objects import StoredObject, StoredObjects
-from wdrip.models.config.optional_addon import ADDONS
+from wdrip.models.config.optional_addon import ADDONS, NETWORK_POLICY
 from wdrip.models.observation.cluster import (
     LEADER_LEASES,
     ApiRead,
@@ -57,6 +57,8 @@ _log = getLogger(__name__)
 
 MAX_EXAMINED = 2 * MAX_REMOVALS
 """How many healthy Nodes per pool have their pods read. The margin allows for Nodes with bare pods."""
+
+_POLICY_ADDON = f"{NETWORK_POLICY.kind} {NETWORK_POLICY.name}"
 
 
 class ApiReads:
@@ -133,6 +135,7 @@ class ApiView:
     leaders: Mapping[str, datetime | None] | None = None
     api_servers: tuple[str, ...] | None = None
     join_problem: str = ""
+    unenforced_policies: tuple[str, ...] = ()
     unreadable: Mapping[str, str] = field(default_factory=dict)
 
     def capacities(self, pools: Mapping[str, str]) -> tuple[NodeCapacity, ...]:
@@ -156,6 +159,7 @@ def read_api(
     *,
     check_joins: bool = False,
     cache: WorkloadCache | None = None,
+    enforces_policies: bool = False,
 ) -> ApiView:
     """Read the Nodes, wdrip's own objects and the workload for a reconcile pass.
 
@@ -164,6 +168,7 @@ def read_api(
     machines: None to read only Nodes and wdrip's own objects.
     failed_removals: the instance ids of the machines whose removal has failed.
     check_joins: check the join configuration even if no machine is about to join or to be replaced.
+    enforces_policies: `addons.networkPolicy` is on.
     """
     cache = cache or WorkloadCache(cluster_uid)
     with ApiReads(api) as reads:
@@ -203,6 +208,10 @@ def read_api(
             view = replace(view, loads=reads.get(ApiRead.PODS, read_loads) or {})
         if machines is not None:
             view = _with_control_plane(api, reads, view, machines, check_joins=check_joins)
+            is_deleted = view.addons is not None and _POLICY_ADDON not in view.addons
+            if api.manages_pod_network and (is_deleted or not enforces_policies):
+                policies = reads.get(ApiRead.POLICIES, api.list_network_policies)
+                view = replace(view, unenforced_policies=tuple(policies or ()))
         # Last, because the age of a lease matters, and any earlier read may hang.
         leases = reads.get(ApiRead.LEASES, lambda: _read_node_leases(api)) or {}
     if nodes is not None:

@@ -37,6 +37,7 @@ from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.credentials import forget_denied_attempts
 from wdrip.planning.facts.known_machines import retain_workers
 from wdrip.planning.facts.local_data import add_mounts, mark_restored
+from wdrip.planning.facts.network_policies import policy_blockers
 from wdrip.planning.facts.symptoms import refresh_memory
 from wdrip.planning.facts.system_events import cloud_blockers
 from wdrip.planning.gates.pause import pause_blockers, record_pauses
@@ -267,7 +268,7 @@ def _update_memory(previous: Memory, observed: Observed, record: ClusterRecord, 
     failed_writes = select_write_blockers(previous.obstacles) if observation.api is Health.HEALTHY else ()
     blockers = (*find_problems(observation, memory), *observed_blockers(observation), *failed_writes)
     blockers += (*recovery_blockers(task.addons), *pause_blockers(memory, observation))
-    blockers += tuple(cloud_blockers(memory, observation))
+    blockers += (*cloud_blockers(memory, observation), *policy_blockers(observation, record))
     plane = ControlPlane(observation, memory, record.config, record)
     blockers += (*rotation_blockers(plane), *list_kept_warnings(plane))
     return memory.model_copy(update={"obstacles": blockers, "dependents": update_dependents(plane)})

@@ -142,8 +142,14 @@ class RecoveryMasters(ActivityGroup):
         steps = [recovery.prepare_restored(config, machine.node_name, endpoint)]
         if record.config.network.is_ours:
             # Start the pod network's service now, so that the Node is Ready as soon as it has its range.
-            pod_cidr = str(record.config.network.podcidr)
-            steps.append(operations.configure_pod_network(machine.node_name, pod_cidr, deadline_seconds=0))
+            network = record.config.network
+            configure = operations.configure_pod_network(
+                machine.node_name,
+                str(network.podcidr),
+                deadline_seconds=0,
+                block_metadata=network.block_metadata,
+            )
+            steps.append(configure)
         run_parallel([partial(self._run, task, step) for step in steps], len(steps))
 
     @stage_activity

@@ -30,9 +30,12 @@ from wdrip.models.backup.index import BackupEntry, BackupIndex
 from wdrip.models.backup.last_recovery import RestoredState
 from wdrip.models.base.stored import NotUnderstoodError, read_stored
 from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.config.optional_addon import needs_policy_image
+from wdrip.models.package import POLICY_IMAGE
 from wdrip.models.reconcile.decision import Wait
 from wdrip.models.recovery.plan import RecoverRequest, RecoveryPlan, SizesChoice
 from wdrip.models.recovery.stages import with_last_changes
+from wdrip.planning.create.optional_addons import choose_policy_package
 from wdrip.planning.recovery import doubts
 from wdrip.planning.recovery.approval import decide_auto_approval
 from wdrip.planning.recovery.local_data import with_local_volumes
@@ -274,11 +277,14 @@ class RecoveryOffers(ActivityGroup):
         return plan.model_copy(update={"backup": plan.backup.model_copy(update={"shared_resources": shared})})
 
     def _list_addon_packages(self, record: ClusterRecord, source: ClusterRecord) -> list[str]:
-        """List the bucket's add-on packages if the source has one that the target lacks; else none."""
-        if set(source.addon_packages) <= set(record.addon_packages):
+        """List the bucket's add-on packages, and `POLICY_IMAGE` if a package has it. The list is empty if
+        the source needs nothing that the target lacks."""
+        needs_image = needs_policy_image(source.config.addons, source.addon_packages)
+        if not needs_image and set(source.addon_packages) <= set(record.addon_packages):
             return []
         index = read_package_index(self._clients.bucket(record.provider))
-        return [package.name for package in index.addons]
+        found = [package.name for package in index.addons]
+        return [*found, POLICY_IMAGE] if choose_policy_package(index.packages) else found
 
     def _choose_software(self, plan: RecoveryPlan, record: ClusterRecord) -> ClusterRecord:
         """Return the cluster's record with the software package that the recovery will install."""

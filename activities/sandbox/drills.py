@@ -138,5 +138,8 @@ def list_operations(stage: Stage, node: NodeTask, entry: BackupEntry, url: str) 
             start = recovery_operations.start_restored(name, endpoint, ip, own_network=network.is_ours)
             if not network.is_ours:
                 return [start]
-            return [operations.configure_pod_network(name, str(network.podcidr), network.net_mask), start]
+            configure = operations.configure_pod_network(
+                name, str(network.podcidr), network.net_mask, block_metadata=network.block_metadata
+            )
+            return [configure, start]
     raise PermanentError(f"a full drill has no stage {stage}")

@@ -2,8 +2,9 @@
 # See docs/tasks/cloud-controllers.md.
 deploy:
   ack: false
+  # The controller's pods cannot ask the metadata service for the region, or for the keys of a RAM role.
   regionID: cn-hangzhou
-  # The Secret csi-access-key. A RAM role of the worker nodes would be within reach of every pod.
+  # The Secret csi-access-key.
   accessKey: {enabled: true}
   # The controller labels the Nodes, so that the plugin on each Node does not get the access key.
   labeler: {enabled: true}

@@ -52,6 +52,7 @@ class ScriptedApi(MemoryApi):
     """The Nodes whose pods were read; an empty name for all."""
     pod_lists_from_etcd: int = 0
     budgets: list[Json] = field(default_factory=list)
+    network_policies: list[str] = field(default_factory=list)
     services: list[Json] = field(default_factory=list)
     cron_jobs: list[Json] = field(default_factory=list)
     claims: list[Json] = field(default_factory=list)
@@ -174,6 +175,10 @@ class ScriptedApi(MemoryApi):
 
     def list_system_names(self, plural: str) -> list[str]:
         return [item["metadata"]["name"] for item in self.list_system_objects(plural)]
+
+    def list_network_policies(self) -> list[str]:
+        self._answer()
+        return list(self.network_policies)
 
     def list_system_pods(self) -> list[Json]:
         return self.system_pods

@@ -83,6 +83,8 @@ VALUES = {
     "Network.svccidr": "172.19.0.0/20",
     "Network.domain": "cluster.example",
     "Network.net_mask": 25,
+    # True needs wdrip's pod network, and the sample has none.
+    "Network.block_metadata": False,
     "ClusterConfig.registry": "registry.example/k8s",
     "ClusterConfig.sans": ["api.example"],
     "Component.extra_args": {"v": "2"},

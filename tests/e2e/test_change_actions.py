@@ -207,6 +207,8 @@ def test_optional_add_ons_come_and_go_and_a_users_objects_stay(plane, cluster, m
     assert list_objects() == before
 
     monkeypatch.setattr(addons, "await_rollout", lambda *_: "")
+    # This cluster has neither machines nor a package.
+    monkeypatch.setattr(addons, "distribute_policy_image", lambda *_: [])
     assert switch(metricsServer=True, networkPolicy=True) == []
     assert len(list_objects() - before) == 14
     plane.kubectl("delete", "secret", "metrics-server", *SYSTEM)

@@ -14,7 +14,7 @@ from tests.e2e.live_cluster import JOINED_SECONDS, POOL, LiveCluster, answered
 from tests.e2e.serving import REQUEST, back_up, in_pod, pods, serving_cluster
 from tests.e2e.stack import Stack
 from wdrip import names
-from wdrip.models.config.optional_addon import OPTIONAL_ADDONS
+from wdrip.models.config.optional_addon import SEPARATE_ADDONS
 from wdrip.planning.facts.remediation import REMEDIATIONS
 
 pytestmark = [pytest.mark.machines, pytest.mark.long, pytest.mark.timeout(1500)]
@@ -42,9 +42,9 @@ systemctl restart --no-block kubelet
 @pytest.fixture(scope="module")
 def newest(stack: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[LiveCluster]:
     """A cluster with all optional add-ons."""
-    for addon in OPTIONAL_ADDONS:
+    for addon in SEPARATE_ADDONS:
         stack.wdrip("build", "--addon", addon.name, "--upload", seconds=1200)
-    addons = "metricsServer: true, networkPolicy: true, "
+    addons = "metricsServer: true, "
     with serving_cluster(stack, tmp_path_factory.mktemp("newest"), NAME, addons=addons) as found:
         yield found
 

@@ -21,21 +21,29 @@ _MAX_NAME_LENGTH = 100
 
 
 def load_images(
-    url: str, package: PackageEntry, image_repository: str, *, with_kubeadm: bool = False
+    url: str, package: PackageEntry, image_repository: str, *, with_kubeadm: bool = False, only: str = ""
 ) -> NodeOperation:
-    """Import the package's add-on images, unless the machine has them. Fails as `install_package` does."""
+    """Import the package's add-on images, unless the machine has them. Fails as `install_package` does.
+
+    only: the full name of one image to import in place of those of kube-proxy and CoreDNS.
+    """
+    images = " ".join(f"{name}:{tag}" for name, tag in addon_tags(package).items())
     parameters = {
         "SHA256": package.sha256,
         "IMAGE_REPOSITORY": image_repository,
-        "IMAGES": " ".join(f"{name}:{tag}" for name, tag in addon_tags(package).items()),
+        "IMAGES": only.rpartition("/")[2] or images,
         "KUBEADM": f"v{package.versions.kubernetes}" if with_kubeadm else "",
     }
     return render("load-images", parameters, parts=("fetch", "snapshotter"), url=url, caches_success=False)
 
 
-def lift_network_policies(image: str) -> NodeOperation:
-    """Remove the firewall rules that the NetworkPolicy add-on left behind. Its pod must be gone."""
-    return render("lift-network-policies", {"IMAGE": image}, parts=("snapshotter",), caches_success=False)
+def lift_network_policies(*images: str) -> NodeOperation:
+    """Remove the firewall rules that the NetworkPolicy add-on left behind. Its pod must be gone.
+
+    images: the names that the add-on's image can have.
+    """
+    parameters = {"IMAGES": "\n".join(images)}
+    return render("lift-network-policies", parameters, parts=("snapshotter",), caches_success=False)
 
 
 def check_master() -> NodeOperation:

@@ -194,12 +194,20 @@ def join_worker(
     return _join("join-worker", kubeadm_yaml, node_name, endpoint_name, endpoint_address, "")
 
 
+METADATA_ADDRESS = "100.100.100.200"
+"""Where a machine reads its metadata, including the keys of its RAM role."""
+
 POD_NETWORK_SECONDS = 300
 """How long a registered Node may wait for its pod range, which normally takes seconds."""
 
 
 def configure_pod_network(
-    node_name: str, pod_cidr: str, node_mask: int | None = None, deadline_seconds: int = POD_NETWORK_SECONDS
+    node_name: str,
+    pod_cidr: str,
+    node_mask: int | None = None,
+    deadline_seconds: int = POD_NETWORK_SECONDS,
+    *,
+    block_metadata: bool | None = None,
 ) -> NodeOperation:
     """Start the pod network service, and wait for its first success. Fails with NOT_IN_TIME.
 
@@ -209,6 +217,7 @@ def configure_pod_network(
     node_mask: the prefix length of a node's range. Pass it for the first node, which then takes the first
         range without waiting for the controller manager.
     deadline_seconds: 0 does not wait, for a machine that has not joined yet.
+    block_metadata: the value of `network.blockMetadata`.
     """
     first_range = ""
     if node_mask is not None:
@@ -219,6 +228,8 @@ def configure_pod_network(
             "NODE_NAME": node_name,
             "POD_CIDR": pod_cidr,
             "FIRST_RANGE": first_range,
+            "METADATA": METADATA_ADDRESS,
+            "BLOCKS_METADATA": "yes" if block_metadata else "",
             "SECONDS": str(deadline_seconds),
             "PROGRAM": render_standalone("pod-network"),
             "UNIT": read_unit("pod-network.service"),

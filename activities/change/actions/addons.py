@@ -6,7 +6,7 @@ from time import monotonic
 from temporalio import activity
 
 from activities.api.session import cluster_api
-from activities.change.actions.machines import distribute_images, run_on_machines
+from activities.change.actions.machines import distribute_images, distribute_policy_image, run_on_machines
 from activities.create.addons import AddonWatch, check_services, describe_addon_problem, render_addon
 from activities.machine import bootstrap
 from activities.store.memory import read_held_machines
@@ -19,7 +19,7 @@ from wdrip.clients.kubernetes.own_objects import OwnObjectsApi, describe_object,
 from wdrip.errors import PermanentError, WdripError
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.optional_addon import NETWORK_POLICY, OptionalAddon
-from wdrip.models.package import PackageEntry
+from wdrip.models.package import POLICY_IMAGE, PackageEntry
 from wdrip.nodes.change_operations import lift_network_policies
 from wdrip.planning.change.addons import (
     TEMPLATE_GENERATION,
@@ -51,6 +51,8 @@ def update_addons(clients: Clients, record: ClusterRecord) -> list[str]:
             for name in changed:
                 notes += _update_image(clients, record, api, name, record.software)
         for addon in enabled:
+            if addon == NETWORK_POLICY:
+                notes += distribute_policy_image(clients, record)
             _install(clients, record, api, addon)
         for addon in disabled:
             notes += _remove(clients, record, api, addon)
@@ -240,7 +242,7 @@ def _lift_network_policies(
         return Pending(seen=f"{pod_count} pods are left") if pod_count else True
 
     wait_for(f"the pods of {addon.name} to end", pods_are_gone, _REMEDY)
-    operation = lift_network_policies(addon.image)
+    operation = lift_network_policies(POLICY_IMAGE, addon.image)
     return run_on_machines(
         clients, record, "their rules removed", lambda task: bootstrap.run(clients, task, operation)
     )

@@ -26,6 +26,7 @@ from wdrip.models.change.transitions import list_former_records
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import MachineState
 from wdrip.models.package import PackageEntry
+from wdrip.nodes.operations import configure_pod_network
 from wdrip.nodes.registries import configure_registries, ignores_registries
 
 PARALLEL_MACHINES = 20
@@ -60,19 +61,33 @@ def distribute_images(
     return run_on_machines(clients, record, "the add-on images", load)
 
 
+def distribute_policy_image(clients: Clients, record: ClusterRecord) -> list[str]:
+    """Load the image that enforces NetworkPolicies on every machine whose own package lacked it."""
+    if (package := bootstrap.find_policy_package(clients, record)) is None:
+        return []
+    load = partial(bootstrap.load_policy_image, clients, package=package)
+    return run_on_machines(clients, record, "the image of network-policy", load)
+
+
 def configure_machines(clients: Clients, record: ClusterRecord) -> list[str]:
-    """Write the registry settings on every machine."""
-    old_registries = [
-        registry for state in list_former_records(record) for registry in state.config.runtime.registries
-    ]
+    """Give every machine the registry settings, and `network.blockMetadata` if the change has altered it."""
+    former, network = [state.config for state in list_former_records(record)], record.config.network
+    old_registries = [registry for config in former for registry in config.runtime.registries]
+    switches = any(bool(config.network.block_metadata) != bool(network.block_metadata) for config in former)
     operation = configure_registries(record.config.runtime.registries, old_registries)
+    has_registries = bool(old_registries or record.config.runtime.registries)
     outdated_ids: list[str] = []
 
     def configure(task: NodeTask) -> None:
-        if ignores_registries(bootstrap.run(clients, task, operation)):
+        if has_registries and ignores_registries(bootstrap.run(clients, task, operation)):
             outdated_ids.append(task.machine.instance_id)
+        if switches:
+            name, cidr = task.machine.node_name, str(network.podcidr)
+            switch = configure_pod_network(name, cidr, block_metadata=network.block_metadata)
+            bootstrap.run(clients, task, switch)
 
-    notes = run_on_machines(clients, record, "the registry settings", configure)
+    what = "the new settings" if switches else "the registry settings"
+    notes = run_on_machines(clients, record, what, configure)
     if listed := abbreviate_list(sorted(outdated_ids)):
         notes.append(f"machines of wdrip 0.3.0 ignore registry settings until replaced: {listed}")
     return notes

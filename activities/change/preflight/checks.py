@@ -16,12 +16,13 @@ from wdrip.clients.kubernetes.objects.pods import budget_state
 from wdrip.errors import InvalidInput, PermanentError, TemporaryError
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.change_state.findings import Finding, Status
-from wdrip.models.config.optional_addon import enabled_addons
+from wdrip.models.config.optional_addon import needs_policy_image
+from wdrip.models.package import AddonEntry, PackageEntry
 from wdrip.planning.change.preflight import apis, arguments, health, nodes, webhooks
 from wdrip.planning.change.preflight.arguments import Argument
 from wdrip.planning.change.preflight.scope import Scope
 from wdrip.planning.create.images import require_image_runs, why_pool_image_fails
-from wdrip.planning.create.optional_addons import require_addons
+from wdrip.planning.create.optional_addons import choose_policy_package, require_addons
 from wdrip.planning.pools.outdated import why_no_spec_tag
 from wdrip.planning.pools.spec import find_setup_problems, find_spec_problems
 from wdrip.store.keys.package_hashes import require_trusted
@@ -54,8 +55,13 @@ def _require_packages(candidate: checklist.Candidate, scope: Scope) -> None:
                 "package", f"the upgrade needs oss://{bucket.name}/{package.key}, which is missing", remedy
             )
     index = read_package_index(bucket)
-    require_addons(new, scope.version, [addon.name for addon in index.addons])
-    addons = [index.addon(addon.package) for addon in enabled_addons(new.addons)]
+    final = scope.rollouts.final
+    needs_image = needs_policy_image(new.addons, final.addon_packages)
+    source = choose_policy_package([final.software, *index.packages]) if needs_image else None
+    available = [addon.name for addon in index.addons]
+    require_addons(new, scope.version, available, has_policy_image=source is not None or not needs_image)
+    addons: list[PackageEntry | AddonEntry] = [source] if source else []
+    addons += map(index.addon, final.addon_packages)
     pinned = read_pinned_hashes(candidate.clients, record) or ()
     require_trusted(candidate.provider, bucket, [*scope.packages, *addons], pinned, record.software)
     for package in scope.packages or [record.software or index.named(record.package)]:

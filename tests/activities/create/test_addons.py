@@ -18,6 +18,7 @@ from wdrip.errors import PermanentError
 from wdrip.models.base.text import truncate
 from wdrip.models.config.optional_addon import OPTIONAL_ADDONS
 from wdrip.models.observation.addon import AddonHealth
+from wdrip.planning.change.differences import with_value
 from workflows.create import steps as plans
 
 _REAL_PAUSE = waiting.pause
@@ -149,8 +150,8 @@ def test_coredns_is_optional_but_kube_proxy_is_required(
 def test_optional_add_ons_are_applied_and_awaited(
     recovery: Recovery, api: ScriptedApi, run_late: Run
 ) -> None:
-    packages = [addon.package for addon in OPTIONAL_ADDONS]
-    recovery.record = recovery.record.model_copy(update={"addon_packages": packages})
+    for addon in OPTIONAL_ADDONS:
+        recovery.record = with_value(recovery.record, f"config.addons.{addon.field}", value=True)
     with pytest.raises(PermanentError, match=r"metrics-server: does not exist.*network-policy"):
         wait(recovery, run_late)
     recovery.run(Addons(recovery.cloud.clients()).apply_addons, recovery.record)

@@ -34,6 +34,7 @@ READS = {
     ApiRead.API_SERVERS: "list_api_server_pods",
     ApiRead.ENDPOINTS: "api_server_addresses",
     ApiRead.ADDONS: "list_system_names",
+    ApiRead.POLICIES: "list_network_policies",
     ApiRead.LEADERS: "system_lease",
     ApiRead.JOIN: "system_object",
 }

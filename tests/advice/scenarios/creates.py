@@ -10,6 +10,8 @@ _FLAGS = _PACKAGES + "another_upload_tells_a_cluster_the_flags_of_its_package"
 _NEW_ACCOUNT = _DOCTOR + "what_a_new_account_lacks_is_made"
 _APPLY_SETUP = _CREATES + "a_setup_is_applied"
 _DELETE_AGAIN = _CREATES + "a_failed_delete_is_repeated"
+_POLICY_PLAN = "tests/activities/change/test_policy_plan.py::test_an_upload_lets_the_plan_enforce_policies"
+_SWITCH_POLICIES = "tests/e2e/test_pod_isolation.py::test_both_are_turned_off_and_on_without_a_new_machine"
 
 SCENARIOS: dict[tuple[str, str], tuple[int, list[str]]] = {
     ("activities/machine/node_setup.py", "wdrip apply"): (1, [_APPLY_SETUP]),
@@ -57,7 +59,10 @@ SCENARIOS: dict[tuple[str, str], tuple[int, list[str]]] = {
         [_PACKAGES + "an_archive_that_changed_during_its_upload_is_built_again"],
     ),
     ("wdrip/planning/create/arguments.py", "wdrip build"): (1, [_FLAGS]),
-    ("wdrip/planning/create/optional_addons.py", "wdrip build"): (1, [_CREATE_GETS_PACKAGES]),
+    ("wdrip/models/package.py", "wdrip apply"): (1, [_SWITCH_POLICIES]),
+    ("wdrip/planning/create/optional_addons.py", "wdrip build"): (2, [_CREATE_GETS_PACKAGES, _POLICY_PLAN]),
+    ("wdrip/planning/create/optional_addons.py", "wdrip apply"): (1, [_POLICY_PLAN]),
+    ("wdrip/planning/facts/network_policies.py", "wdrip apply"): (2, [_SWITCH_POLICIES]),
     ("wdrip/planning/create/versions.py", "wdrip build"): (2, [_CREATE_GETS_PACKAGES]),
     ("wdrip/planning/events/messages.py", "wdrip delete"): (
         2,

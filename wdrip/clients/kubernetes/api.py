@@ -363,6 +363,12 @@ class ClusterApi(ApiTransport):
         budgets = self._list(f"/apis/policy/{version}/poddisruptionbudgets", "list the disruption budgets")
         return [{**budget, "apiVersion": f"policy/{version}"} for budget in budgets]
 
+    def list_network_policies(self) -> list[str]:
+        """List all NetworkPolicies, each as `NAMESPACE/NAME`."""
+        path = "/apis/networking.k8s.io/v1/networkpolicies"
+        rows = self._rows(path, "list the NetworkPolicies", "includeObject=Metadata")
+        return [f"{row['metadata']['namespace']}/{row['metadata']['name']}" for row in rows]
+
     def master_set(self) -> Json | None:
         return self._read(f"{MASTER_SETS}/{MASTER_SET_NAME}", "read the MasterSet")
 

@@ -134,6 +134,8 @@ class Reason(StrEnum):
     """Machines could not be launched because a quota of the account is used up."""
     JOINS_BROKEN = "JoinsBroken"
     """No machine can join: objects that `kubeadm join` needs are damaged, or no controller manager runs."""
+    POLICIES_NOT_ENFORCED = "PoliciesNotEnforced"
+    """A NetworkPolicy exists, but wdrip's pod network does not enforce it. The message has the remedy."""
     REQUEST_REFUSED = "RequestRefused"
     """A webhook, an admission policy, a quota or RBAC refuses a request. The message names it."""
     PAUSED = "Paused"

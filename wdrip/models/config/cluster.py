@@ -28,7 +28,7 @@ SHOWN_IF_SET = {
     *("resource_group_id", "tags", "performance_level", "encrypted", "kms_key_id", "api_endpoint"),
     *("reserve_resources", "encrypt_secrets", "registries", "node_setup", "all", "named", "revision"),
     *("full_drill_every_seconds", "copy_to", "continuous", "recovery_window_seconds", "maintenance_windows"),
-    *("audit_log", "encrypt_disks"),
+    *("audit_log", "encrypt_disks", "network_policy", "block_metadata"),
 }
 """The fields that users do not see while they have their defaults."""
 

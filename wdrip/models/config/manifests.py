@@ -36,11 +36,11 @@ class Addons(StoredDocument):
         description="Install metrics-server, for `kubectl top` and horizontal autoscaling. Its package has "
         "to be in the bucket: `wdrip build --addon metrics-server --upload`.",
     )
-    network_policy: Annotated[bool, Strict()] = Field(
-        default=False,
+    network_policy: Annotated[bool, Strict()] | None = Field(
+        default=None,
         alias="networkPolicy",
-        description="Enforce NetworkPolicies, with the firewall part of kube-router. Its package has to be "
-        "in the bucket: `wdrip build --addon network-policy --upload`.",
+        description="Enforce NetworkPolicies, with the firewall part of kube-router. On for a new cluster "
+        "with wdrip's pod network and Kubernetes 1.34 or later.",
     )
     manifests: Annotated[list[str], Verbatim()] = Field(
         default_factory=list,

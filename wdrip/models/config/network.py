@@ -9,6 +9,7 @@ from pydantic import (
     BeforeValidator,
     Field,
     PlainSerializer,
+    Strict,
     StrictInt,
     WithJsonSchema,
     field_validator,
@@ -85,6 +86,13 @@ class Network(StoredDocument):
     net_mask: StrictInt = Field(
         alias="netMask", description="Prefix length of one node's pod range, e.g. 25."
     )
+    block_metadata: Annotated[bool, Strict()] | None = Field(
+        default=None,
+        alias="blockMetadata",
+        description="Keep pods from the [metadata service](docs/reference/clusters/networks.md#the-metadata-"
+        "service), and so from the machines' RAM roles. Pods in the host's network still reach it. On for a "
+        "new cluster with wdrip's pod network.",
+    )
 
     @property
     def is_ours(self) -> bool:
@@ -111,6 +119,9 @@ class Network(StoredDocument):
     def _validate(self) -> Self:
         if self.podcidr.overlaps(self.svccidr):
             raise overlap_error("podcidr", self.podcidr, f"service range {self.svccidr}", (self.svccidr,))
+        if self.block_metadata and not self.is_ours:
+            remedy = "leave it out, and block the address with a policy of your own pod network"
+            raise field_error("needs wdrip's pod network, but plugin is none", remedy, "blockMetadata")
         return self
 
 

@@ -22,6 +22,9 @@ def _migrate_configs(part: Any) -> Any:
 
 
 def _migrate_config(config: dict[str, Any]) -> dict[str, Any]:
+    # `networkPolicy` was stored as false unless the user had turned it on. False now means a choice.
+    off = ("networkPolicy", False)
+    config = _update(config, "addons", lambda addons: dict(item for item in addons.items() if item != off))
     # A tier that the user had not set was stored as 0, and gets today's default.
     unset = [("hourly", 0), ("daily", 0)]
     return _update(

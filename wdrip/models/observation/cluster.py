@@ -51,6 +51,7 @@ class ApiRead(StrEnum):
     API_SERVERS = "apiserver-pods"
     ENDPOINTS = "endpoints"
     ADDONS = "addons"
+    POLICIES = "networkpolicies"
     LEADERS = "leader-leases"
     JOIN = "join-configuration"
 
@@ -315,6 +316,8 @@ class ClusterObservation(WorkflowState):
     """The CRDs of MasterSet and NodePool, read after the objects; None if they could not be read."""
     addons: tuple[str, ...] | None = None
     """The add-ons that exist, e.g. `DaemonSet kube-proxy`; None if they could not be read."""
+    unenforced_policies: tuple[str, ...] = ()
+    """The NetworkPolicies, as `NAMESPACE/NAME`, if wdrip's pod network is known not to enforce them."""
     backends: tuple[str, ...] | None = None
     """The instance ids behind the load balancer; None if unknown."""
     stack_failed: str = ""

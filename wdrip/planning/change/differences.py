@@ -37,6 +37,7 @@ EFFECTS: Mapping[str, Effect] = MappingProxyType(
         "iaas.tags": Effect.STACK,
         "apiEndpoint.allowedSources": Effect.STACK,
         "runtime.registries": Effect.IN_PLACE,
+        "network.blockMetadata": Effect.IN_PLACE,
         "network.mode": Effect.PROXY,
         "addons.metricsServer": Effect.ADDONS,
         "addons.networkPolicy": Effect.ADDONS,

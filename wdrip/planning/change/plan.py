@@ -19,6 +19,7 @@ from wdrip.planning.change.differences import (
     with_differences,
     with_value,
 )
+from wdrip.planning.change.pod_network import warn_of_metadata
 from wdrip.planning.change.proxy_mode import list_proxy_notes
 from wdrip.planning.change.stages import has_pending_worker_upgrade, list_stages
 from wdrip.planning.change.upgrade_versions import list_version_differences, plan_chain, resolve_version
@@ -105,7 +106,7 @@ def plan_request(
         differences=differences,
         config=None if config is present else config,
         stages=stages,
-        warnings=list(_warn_of_open_api(present, desired)),
+        warnings=[*_warn_of_open_api(present, desired), *warn_of_metadata(present, desired)],
         notes=notes,
     )
 

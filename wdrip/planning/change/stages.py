@@ -17,7 +17,7 @@ from wdrip.models.change_state.change import (
 from wdrip.models.change_state.template import Template, Transition
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.cluster import ClusterConfig
-from wdrip.models.config.optional_addon import OPTIONAL_ADDONS, enabled_addons
+from wdrip.models.config.optional_addon import OPTIONAL_ADDONS, SEPARATE_ADDONS, enabled_addons
 from wdrip.models.package import PackageEntry
 from wdrip.planning.change.differences import VERSIONS, with_differences, with_fields, with_value
 from wdrip.planning.change.encryption_and_issuer import plan_phases
@@ -50,7 +50,7 @@ def list_stages(
     stages: list[ChangeStage] = []
     for effect, kind, title in (
         (Effect.STACK, StageKind.UPDATE_STACK, "Update the stack"),
-        (Effect.IN_PLACE, StageKind.CONFIGURE_MACHINES, "Write the registries' settings on every machine"),
+        (Effect.IN_PLACE, StageKind.CONFIGURE_MACHINES, "Write the settings on every machine"),
     ):
         if effect in effects:
             config = with_differences(config, desired, differences, effect)
@@ -243,18 +243,20 @@ def _switch_addons(record: ClusterRecord, config: ClusterConfig) -> list[ChangeS
     """Return the stages that install and remove add-ons. An add-on that stays enabled keeps its version."""
     before, after = enabled_addons(record.config.addons), enabled_addons(config.addons)
     added = [addon for addon in after if addon not in before]
+    # The image of network-policy has no package of its own. `UpdateAddons` brings it to machines without it.
+    separate = [addon for addon in added if addon in SEPARATE_ADDONS]
     # An add-on's package is named `<add-on>-v<version>`.
     disabled_prefixes = tuple(f"{addon.name}-v" for addon in OPTIONAL_ADDONS if addon not in after)
     still_enabled = [name for name in record.addon_packages if not name.startswith(disabled_prefixes)]
-    packages = list(dict.fromkeys(still_enabled + [addon.package for addon in added]))
+    packages = list(dict.fromkeys(still_enabled + [addon.package for addon in separate]))
     actions = [f"install {addon.name}" for addon in added]
     actions += [f"remove {addon.name}" for addon in before if addon not in after]
     template = Template(config=config, addon_packages=packages)
     update = ChangeStage(
         kind=StageKind.UPDATE_ADDONS, title=" and ".join(actions).capitalize(), template=template
     )
-    if not added:
+    if not separate:
         return [update]
-    title = f"Give every machine the image of {' and '.join(addon.name for addon in added)}"
+    title = f"Give every machine the image of {' and '.join(addon.name for addon in separate)}"
     load = ChangeStage(kind=StageKind.LOAD_IMAGES, title=title, template=Template(addon_packages=packages))
     return [load, update]

@@ -11,6 +11,7 @@ from typing import Any
 
 from wdrip.models.api.conditions import Reason
 from wdrip.models.base.text import MAX_TEXT_LENGTH
+from wdrip.models.config.optional_addon import NETWORK_POLICY
 from wdrip.models.observation.addon import Addon, AddonContainer, AddonHealth, AddonPod
 from wdrip.planning.workloads.scheduling import selects
 
@@ -111,8 +112,9 @@ def required_steady_seconds(addons: Iterable[Addon], pods: Iterable[AddonPod]) -
     existing = list(addons)
     if any(container.restarts for pod in _select_pods(existing, pods) for container in pod.containers):
         return STEADY_AFTER_RESTART_SECONDS
-    # For kube-proxy and CoreDNS, resolving a name through a Service is a better test than waiting.
-    return 0 if {addon.name for addon in existing} == {PROXY, DNS} else STEADY_SECONDS
+    # For kube-proxy and CoreDNS, resolving a name through a Service is a better test than waiting. The
+    # pods of network-policy have a probe, and are not Ready before they have started.
+    return 0 if {addon.name for addon in existing} - {NETWORK_POLICY.name} == {PROXY, DNS} else STEADY_SECONDS
 
 
 def choose_pod_to_move(addon: Addon, pods: Iterable[AddonPod], free_nodes: Collection[str]) -> str:

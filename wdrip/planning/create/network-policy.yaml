@@ -37,11 +37,18 @@ spec:
         - --run-router=false
         - --run-service-proxy=false
         - --service-cluster-ip-range=$services
+        # Not the Service `kubernetes`: a connection that is opened before kube-proxy has started hangs for 30 s.
+        - --kubeconfig=/var/lib/kube-proxy/kubeconfig.conf
         env: [{name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}]
-        readinessProbe: {httpGet: {path: /healthz, port: 20244}, periodSeconds: 5}
-        livenessProbe: {httpGet: {path: /healthz, port: 20244}, initialDelaySeconds: 60}
+        startupProbe: {httpGet: {path: /healthz, port: 20244}, periodSeconds: 1, failureThreshold: 300}
+        livenessProbe: {httpGet: {path: /healthz, port: 20244}, timeoutSeconds: 10}
         resources: {requests: {cpu: 50m, memory: 50Mi}}
         securityContext:
           capabilities: {drop: [ALL], add: [NET_ADMIN, NET_RAW]}
-        volumeMounts: [{name: lock, mountPath: /run/xtables.lock}]
-      volumes: [{name: lock, hostPath: {path: /run/xtables.lock, type: FileOrCreate}}]
+        volumeMounts:
+        - {name: lock, mountPath: /run/xtables.lock}
+        - {name: kubeconfig, mountPath: /var/lib/kube-proxy}
+      volumes:
+      - {name: lock, hostPath: {path: /run/xtables.lock, type: FileOrCreate}}
+      # It names the API server, and the pod's own token.
+      - {name: kubeconfig, configMap: {name: kube-proxy}}

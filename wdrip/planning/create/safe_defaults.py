@@ -8,9 +8,11 @@ value for a key that the file leaves out, and `wdrip apply --safe-defaults` turn
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
+from wdrip.models.base.version import minor
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.disk import ZONES_WITHOUT_ENCRYPTION
 from wdrip.models.package import PackageEntry
+from wdrip.planning.create.optional_addons import explain_no_policies
 from wdrip.planning.workloads.reservation import TIERS, list_own_reservations
 
 
@@ -48,6 +50,20 @@ SAFE_DEFAULTS = (
         "reserved resources",
         lambda config: config.kubernetes.reserve_resources,
         is_needless=lambda config: list_own_reservations(config.kubernetes).keys() == TIERS.keys(),
+    ),
+    SafeDefault(
+        "addons.networkPolicy",
+        "enforced NetworkPolicies",
+        lambda config: config.addons.network_policy,
+        is_needless=lambda config: not config.network.is_ours or minor(config.kubernetes.version) < (1, 34),
+        find_obstacle=explain_no_policies,
+    ),
+    SafeDefault(
+        "network.blockMetadata",
+        "a metadata service that is closed to pods",
+        lambda config: config.network.block_metadata,
+        is_needless=lambda config: not config.network.is_ours,
+        find_obstacle=lambda config, _: "" if config.network.is_ours else "that is up to its own pod network",
     ),
 )
 

@@ -8,7 +8,7 @@ from wdrip.errors import InvalidInput
 from wdrip.models.base.version import minor, parse_version
 from wdrip.models.cluster.record import Versions
 from wdrip.models.config.cluster import ClusterConfig
-from wdrip.models.config.optional_addon import OptionalAddon, enabled_addons
+from wdrip.models.config.optional_addon import SEPARATE_ADDONS, OptionalAddon, enabled_addons
 from wdrip.models.package import ARCHITECTURE, PackageEntry
 from wdrip.planning.create.optional_addons import require_addons
 
@@ -214,4 +214,4 @@ def list_addon_builds(config: ClusterConfig, packages: Collection[str]) -> list[
     enabled = enabled_addons(config.addons)
     # Pass every package as present, so that only the Kubernetes version is checked.
     require_addons(config, config.kubernetes.version, [addon.package for addon in enabled])
-    return [addon for addon in enabled if addon.package not in packages]
+    return [addon for addon in enabled if addon in SEPARATE_ADDONS and addon.package not in packages]

@@ -262,12 +262,15 @@ def require_transfer_target(target: str, phase: str, *, free_bytes: int, snapsho
 
 
 def recovered_network(target: ClusterRecord, source: ClusterRecord) -> Network:
-    """Return the backup's network, but keep a mode of kube-proxy to which the same cluster was switched.
+    """Return the backup's network, except for two settings of the machines on which no object depends.
 
-    No restored object depends on the mode. The worker nodes run it, and may be unable to run the old one.
+    A mode of kube-proxy to which the same cluster was switched stays, because the worker nodes run it, and
+    may be unable to run the old one. So does the target's `blockMetadata`, which protects its own RAM roles.
     """
+    network = source.config.network
     mode = target.switched_proxy_mode if target.uid == source.uid else ""
-    return source.config.network.model_copy(update={"mode": mode}) if mode else source.config.network
+    blocks = target.config.network.block_metadata if network.is_ours else None
+    return network.model_copy(update={"mode": mode or network.mode, "block_metadata": blocks})
 
 
 def with_network_of(target: ClusterRecord, source: ClusterRecord) -> ClusterRecord:

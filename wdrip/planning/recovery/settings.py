@@ -11,7 +11,9 @@ from fnmatch import fnmatchcase
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.component_arguments import Component
 from wdrip.models.config.node_setup import NodeSetup
+from wdrip.models.config.optional_addon import NETWORK_POLICY, needs_policy_image
 from wdrip.models.config.software import Kubernetes
+from wdrip.models.package import POLICY_IMAGE
 from wdrip.models.recovery.plan import ENCRYPT_SECRETS, Difference, RecoveredSettings
 from wdrip.planning.recovery.plan import recovered_network
 
@@ -63,7 +65,7 @@ def merge_settings(
     """Return the settings of `target` after a backup of `source` is restored onto it.
 
     encrypted: whether the backup's cluster encrypted its Secrets at rest.
-    packages: names of the add-on packages in the bucket.
+    packages: names of the add-on packages in the bucket, and `POLICY_IMAGE` if a package there has it.
     """
     backup, current = source.config.kubernetes, target.config.kubernetes
     # No data depends on OIDC or auditing being off, so the target's settings apply if the backup has none.
@@ -92,9 +94,18 @@ def merge_settings(
     )
     # Add-on images come only from packages. A package that is gone must not fail the recovery.
     available = {*packages, *target.addon_packages}
+    if target.software and target.software.has_policy_image:
+        available.add(POLICY_IMAGE)
+    addons = source.config.addons
+    policy_source = (
+        POLICY_IMAGE if needs_policy_image(addons, source.addon_packages) else NETWORK_POLICY.package
+    )
+    if addons.network_policy and policy_source not in available:
+        # The status then names the policies that are not enforced.
+        addons = addons.model_copy(update={"network_policy": None})
     return RecoveredSettings(
         kubernetes=kubernetes,
-        addons=source.config.addons,
+        addons=addons,
         node_setup=_merge_setups(target, source),
         addon_packages=tuple(package for package in source.addon_packages if package in available),
     )
@@ -164,8 +175,8 @@ def _list_settings(record: ClusterRecord) -> Iterator[tuple[str, str]]:
     config = record.config
     kubernetes = config.kubernetes
     sections = {
-        "network": config.network.model_dump(mode="json"),
-        "addons": config.addons.model_dump(mode="json", exclude={"manifests"}),
+        "network": config.network.model_dump(mode="json", exclude_none=True),
+        "addons": config.addons.model_dump(mode="json", exclude={"manifests"}, exclude_none=True),
         "kubernetes.kubelet": kubernetes.kubelet,
         "kubernetes": {
             "encryptSecrets": bool(kubernetes.encrypt_secrets),

@@ -20,7 +20,7 @@ with workflow.unsafe.imports_passed_through():
     from wdrip.models.cluster.record import ClusterRecord, Endpoints, InfrastructureOutputs, Phase
     from wdrip.models.cluster.reference import NAMESPACE_HINT, is_other_context
     from wdrip.models.cluster.requests import Accepted, CreateRequest, describe_ignored, find_bad_manifest
-    from wdrip.models.config.optional_addon import enabled_addons
+    from wdrip.models.config.optional_addon import enabled_addons, list_addon_packages
 from workflows.cluster.managed import HOUSEKEEPING_DEADLINE, ManagedCluster
 from workflows.cluster.operations.base import LongOperation
 from workflows.cluster.ownership import FIRST_REQUEST_TIMEOUT
@@ -99,7 +99,7 @@ class CreateOperation(LongOperation[CreateRequest, Accepted]):
             actual=result.actual,
             package=result.package,
             software=result.software,
-            addon_packages=[addon.package for addon in enabled_addons(config.addons)],
+            addon_packages=list_addon_packages(config.addons, result.software),
             created=workflow.now(),
             updated=workflow.now(),
             notes=notes,
@@ -245,9 +245,14 @@ class CreateOperation(LongOperation[CreateRequest, Accepted]):
             await run_activity(BackupSchedules.schedule_backups, key, summary, steps.SCHEDULE.deadline)
 
     async def _install_addons(self) -> None:
-        if packages := self.cluster.record.addon_packages:
-            summary = f"Install {', '.join(packages)}"
-            await self.tracker.run(steps.OPTIONAL_ADDONS, Addons.apply_addons, self.cluster.record, summary)
+        record, step = self.cluster.record, steps.OPTIONAL_ADDONS
+        if addons := enabled_addons(record.config.addons):
+            summary = f"Install {', '.join(addon.name for addon in addons)}"
+            # The steps were listed from the request, so one that is on by default has no step of its own.
+            if enabled_addons(self._request.config.addons):
+                await self.tracker.run(step, Addons.apply_addons, record, summary)
+            else:
+                await run_activity(Addons.apply_addons, record, summary, step.deadline)
         # The user's manifests come last, because they may change the optional add-ons.
         if (reference := self._request.manifests_reference) is not None:
             task = ManifestsTask(record=self.cluster.record, reference=reference)

@@ -2,7 +2,12 @@
 
 import pytest
 
-from activities.change.actions.machines import configure_machines, distribute_images, load_images
+from activities.change.actions.machines import (
+    configure_machines,
+    distribute_images,
+    distribute_policy_image,
+    load_images,
+)
 from activities.machine import bootstrap
 from activities.tasks import NodeTask
 from tests.activities.change.actions.changes import (
@@ -21,7 +26,8 @@ from tests.world.networks import config_with
 from wdrip.errors import PermanentError
 from wdrip.models.change_state.change import StageKind
 from wdrip.models.change_state.template import Template
-from wdrip.models.package import PackageIndex
+from wdrip.models.config.optional_addon import NETWORK_POLICY
+from wdrip.models.package import AddonEntry, PackageIndex
 from wdrip.names import PACKAGE_INDEX_KEY
 
 
@@ -122,6 +128,59 @@ def test_machine_gets_the_new_images_once_the_others_have_them(cluster, machine)
     assert install(cluster, cluster.record, machine, "worker") == expected[:1]
     record = during(cluster.record, (StageKind.LOAD_IMAGES, NEW), (StageKind.BACK_UP, None))
     assert install(cluster, record, machine, "worker") == expected
+
+
+def test_machines_get_the_policy_image_from_another_package_only_if_their_own_lacks_it(cluster, machine):
+    record = running(cluster.record, addons={"networkPolicy": True})
+    with pytest.raises(PermanentError, match=r"wdrip build --kubernetes 1\.36\.8 --upload"):
+        install(cluster, record, machine, "worker")
+    source = NEW.model_copy(update={"has_policy_image": True})
+    cluster.objects[PACKAGE_INDEX_KEY] = PackageIndex(packages=[OLD, source]).model_dump_json().encode()
+
+    assert install(cluster, record, machine, "worker")[1:] == [("load-images", NEW, False)]
+    assert "WDRIP_IMAGES=network-policy:packaged\n" in cluster.script("load-images")
+    assert (
+        install(
+            cluster,
+            record.with_template(Template(software=source, worker_software=source)),
+            machine,
+            "worker",
+        )[1:]
+        == []
+    )
+    cluster.cloud.machines.commands.clear()
+    cluster.run(distribute_policy_image, cluster.cloud, record)
+    assert sorted(cluster.operations()) == [(f"i-{number}", "load-images") for number in (1, 2, 3)]
+
+
+def test_a_cluster_with_the_separate_policy_package_keeps_using_it(cluster, machine):
+    addon = AddonEntry(
+        name=NETWORK_POLICY.package,
+        key="policy.tar.gz",
+        size=1,
+        sha256="cd" * 32,
+        architecture="amd64",
+        version=NETWORK_POLICY.version,
+        image=NETWORK_POLICY.image,
+    )
+    index = PackageIndex(packages=[OLD, NEW], addons=[addon])
+    cluster.objects.update({PACKAGE_INDEX_KEY: index.model_dump_json().encode(), addon.key: b"archive"})
+    record = running(cluster.record, addons={"networkPolicy": True})
+    record = record.with_template(Template(addon_packages=[addon.name]))
+    for state in (record, writing(record, UPGRADE)):
+        cluster.cloud.machines.commands.clear()
+        cluster.run(bootstrap.install_package, cluster.cloud, NodeTask(record=state, machine=machine))
+        _, name, script = cluster.cloud.machines.commands[-1]
+        assert (name, addon.image in script) == ("install-network-policy", True)
+
+
+@pytest.mark.parametrize(("blocks", "parameter"), [(True, "yes"), (False, "''")])
+def test_every_machine_follows_a_change_of_block_metadata(cluster, blocks, parameter):
+    before = running(cluster.record, network={"blockMetadata": not blocks})
+    template = Template(config=config_with(network={"blockMetadata": blocks}))
+    cluster.run(configure_machines, cluster.cloud, during(before, (StageKind.CONFIGURE_MACHINES, template)))
+    assert sorted(cluster.operations()) == [(f"i-{number}", "configure-pod-network") for number in (1, 2, 3)]
+    assert f"WDRIP_BLOCKS_METADATA={parameter}\n" in cluster.script("configure-pod-network")
 
 
 def test_mirror_that_the_change_removes_is_removed_from_every_machine(cluster):

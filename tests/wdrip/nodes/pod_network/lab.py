@@ -144,14 +144,15 @@ class Node:
         self.path(path).write_text(program)
         self.path(path).chmod(0o755)
 
-    def start(self, *, fast: bool = True) -> None:
-        """Start or restart the service. fast: it checks the network every second."""
+    def start(self, *, fast: bool = True, metadata: str = "") -> None:
+        """Start or restart the service. fast: it checks the network every second. metadata: is blocked."""
         self.stop()
         program = render_standalone("pod-network")
         self.install(
             "/pod-network", program.replace("REPAIR_SECONDS=5", "REPAIR_SECONDS=1") if fast else program
         )
         environment = _PATH | {"WDRIP_NODE_NAME": self.name, "WDRIP_POD_CIDR": POD_CIDR}
+        environment["WDRIP_METADATA"] = metadata
         with self._log.open("w") as log:
             self.service = subprocess.Popen(
                 [*self._enter, "/pod-network"],

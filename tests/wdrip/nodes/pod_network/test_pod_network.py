@@ -11,6 +11,7 @@ from tests.wdrip.nodes.pod_network.faults import FAULTS
 from tests.wdrip.nodes.pod_network.lab import (
     CACHE,
     CONFIGURATION,
+    Endpoint,
     Lab,
     extract_programs,
     running_lab,
@@ -56,6 +57,33 @@ def count_checks(commands) -> int:
 def await_checks(commands, count: int) -> None:
     end = count_checks(commands) + count
     wait_for(lambda: count_checks(commands) >= end)
+
+
+def test_only_the_node_itself_reaches_the_metadata_service_whatever_the_filter_accepts(lab):
+    # An address for documentation stands in for the service. The nodes' only cable is between them.
+    address = "192.0.2.200"
+    lab.peer.run(f"ip address add {address}/32 dev lo")
+    lab.node.run(f"ip route add {address} via {lab.peer.ip}")
+    # This is how kube-router accepts what a NetworkPolicy allows, and how kube-proxy forwards to an endpoint.
+    lab.node.run("iptables -I FORWARD -j ACCEPT")
+    lab.node.run(f"iptables -t nat -A PREROUTING -d 172.19.0.11 -j DNAT --to {address}")
+    service = Endpoint(lab.peer.host.namespace, address)
+
+    def pod_reaches() -> list[bool]:
+        return [lab.pod.reaches(service, at=at, seen_as=lab.node.ip) for at in (address, "172.19.0.11")]
+
+    assert pod_reaches() == [True, True]
+    lab.node.start(metadata=address)
+    wait_for(lambda: address in lab.node.run("iptables-save -t mangle"), log=lab.node.log)
+    connect = f"nsenter --net=/run/a timeout 10 bash -c ': </dev/tcp/{address}/80' 2>&1 || true"
+    assert "No route to host" in lab.node.run(connect)
+    assert pod_reaches() == [False, False]
+    assert lab.node.host.reaches(service)
+    assert lab.broken_paths() == set()
+    with lab.node.paused():
+        lab.node.run("ip rule delete pref 10")
+        assert pod_reaches() == [False, False]
+    wait_for(lambda: lab.node.run("ip rule show").count(address), 1)
 
 
 def test_everything_is_repaired_at_once_while_the_api_server_hangs(lab):

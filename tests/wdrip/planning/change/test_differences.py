@@ -49,6 +49,7 @@ OTHER_VALUES: dict[str, Any] = {
     "network.mode": "nftables",
     "addons.metricsServer": True,
     "addons.networkPolicy": True,
+    "network.blockMetadata": True,
     "iaas.instance": "ecs.c6.2xlarge",
     "sans": ["api.example.com"],
     "kubernetes.apiServer": {"extraArgs": {"profiling": "false"}},

@@ -81,7 +81,9 @@ def test_an_old_cluster_stays_as_it_is_until_one_change_adds_everything() -> Non
 
     plan = add_defaults(old)
 
-    assert kinds(plan).startswith("BackUp WriteConfig RollMasters WriteConfig RollMasters RollPools")
+    assert kinds(plan).startswith(
+        "ConfigureMachines BackUp WriteConfig RollMasters WriteConfig RollMasters RollPools"
+    )
     assert kinds(plan).endswith("RewriteSecrets")
     assert master_digest(carry_out(old, plan)) == master_digest(created())
     assert apply(carry_out(old, plan)).is_empty

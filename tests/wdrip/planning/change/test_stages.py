@@ -88,13 +88,10 @@ def test_an_addon_that_stays_on_remains_on_its_package() -> None:
     both = {"addons.metricsServer": True, "addons.networkPolicy": True}
     earlier = "metrics-server-v0.8.0-linux-amd64"
     record = cluster(edits=both).model_copy(update={"addon_packages": [earlier, NETWORK_POLICY.package]})
-    plan = apply(record, {"addons.metricsServer": True})
+    plan = apply(record, both | {"addons.networkPolicy": False})
     assert [stage.title for stage in plan.stages] == ["Remove network-policy"]
     assert carry_out(record, plan).addon_packages == [earlier]
-    assert carry_out(cluster(), apply(cluster(), both)).addon_packages == [
-        METRICS_SERVER.package,
-        NETWORK_POLICY.package,
-    ]
+    assert carry_out(cluster(), apply(cluster(), both)).addon_packages == [METRICS_SERVER.package]
 
 
 @pytest.mark.parametrize("stage", [StageKind.FINISH_CONTROL_PLANE, StageKind.UPDATE_ADDONS])

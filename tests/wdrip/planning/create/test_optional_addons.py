@@ -12,6 +12,7 @@ from wdrip.errors import InvalidInput
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.manifests import Addons
 from wdrip.models.config.optional_addon import METRICS_SERVER, NETWORK_POLICY
+from wdrip.models.package import POLICY_IMAGE
 from wdrip.planning.create.optional_addons import render_metrics_server, render_network_policy, require_addons
 
 
@@ -55,7 +56,8 @@ def test_network_policies_are_enforced_on_every_node_and_nothing_else_is_taken_o
     pod = daemon_set["spec"]["template"]["spec"]
     assert pod["tolerations"] == [{"operator": "Exists"}]
     (container,) = pod["containers"]
-    assert container["image"] == NETWORK_POLICY.image
+    assert container["image"] == POLICY_IMAGE
+    assert NETWORK_POLICY.image in str(render_network_policy("172.19.0.0/20", [NETWORK_POLICY.package]))
     assert set(container["args"]) >= {
         "--run-router=false",
         "--run-service-proxy=false",

@@ -29,7 +29,7 @@ _PATH = re.compile(
 )
 _CONTROLLERS = ("kube-controller-manager", "kube-scheduler")
 _DEFINITIONS = (master_set_crd()["metadata"], node_pool_crd()["metadata"])
-_EMPTY = ("storageclasses", "csinodes")
+_EMPTY = ("storageclasses", "csinodes", "networkpolicies")
 _SERVICE = {
     "metadata": {"name": "web", "namespace": "default"},
     "spec": {"type": "LoadBalancer"},

@@ -16,6 +16,17 @@ has_network() {
     range=$(node '{.spec.podCIDR}') && [[ -n $range ]] && grep -q "\"$range\"" "$network"
 }
 
+# metadata_rule OPTION: checks or deletes the rule that the service adds last for the metadata service.
+metadata_rule() {
+    iptables -w -t mangle "$1" POSTROUTING -d "$WDRIP_METADATA" -m addrtype ! --src-type LOCAL -j DROP \
+        -m comment --comment wdrip-pod-network 2>/dev/null
+}
+
+allow_metadata() {
+    ip rule delete pref 10 from "$WDRIP_POD_CIDR" to "$WDRIP_METADATA" prohibit 2>/dev/null || true
+    ! metadata_rule -C || metadata_rule -D || fail 1 "cannot remove the rule that blocks the metadata service"
+}
+
 start_service() {
     [[ $(systemctl is-active wdrip-pod-network || true) != active ]] || return 0
     # This also reloads the unit files.
@@ -79,9 +90,10 @@ ensure_role() {
 role=$!
 changed=$(write_file /usr/local/lib/wdrip/pod-network 755 <<<"$WDRIP_PROGRAM"
     write_file /etc/systemd/system/wdrip-pod-network.service 644 <<<"$WDRIP_UNIT"
-    printf 'WDRIP_NODE_NAME=%s\nWDRIP_POD_CIDR=%s\n' "$WDRIP_NODE_NAME" "$WDRIP_POD_CIDR" |
-        write_file /etc/wdrip/pod-network.env 644)
+    printf 'WDRIP_%s=%s\n' NODE_NAME "$WDRIP_NODE_NAME" POD_CIDR "$WDRIP_POD_CIDR" \
+        METADATA "${WDRIP_BLOCKS_METADATA:+$WDRIP_METADATA}" | write_file /etc/wdrip/pod-network.env 644)
 [[ -z $changed ]] || systemctl stop wdrip-pod-network
+[[ -n $WDRIP_BLOCKS_METADATA ]] || allow_metadata
 take_first_range
 start_service
 wait "$role" || fail 1 "cannot create the ClusterRole wdrip-pod-network and its binding"
@@ -90,4 +102,6 @@ wait_until "$WDRIP_SECONDS" "the node to have its pod range, and the network to 
     tail_unit wdrip-pod-network 20
     fail "$NOT_IN_TIME" "the node $WDRIP_NODE_NAME has no podCIDR; is the controller manager running?"
 }
+[[ -z $WDRIP_BLOCKS_METADATA ]] || wait_until 60 "the metadata service to be blocked" metadata_rule -C ||
+    fail_with_unit wdrip-pod-network "pods could reach the metadata service; see network.blockMetadata"
 say "pods of $WDRIP_NODE_NAME get addresses from $range"

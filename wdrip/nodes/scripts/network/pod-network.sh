@@ -1,7 +1,8 @@
 #!/bin/bash
 # A service that reconciles this node's pod network with the cluster's Nodes: the CNI configuration from the Node's
 # podCIDR, a VXLAN device, and a route to every other node. Nodes need no coordination, because a node's VXLAN hardware
-# address is derived from its IP address. Environment: WDRIP_NODE_NAME, WDRIP_POD_CIDR.
+# address is derived from its IP address. Environment: WDRIP_NODE_NAME, WDRIP_POD_CIDR, and WDRIP_METADATA, the address
+# of the metadata service if pods must not reach it.
 #
 # The main loop compares the machine with the Nodes that it knows, and changes only what differs. Whatever can block
 # (the API server, the lock of iptables, a write to disk) has a process of its own. There are no here-documents,
@@ -247,9 +248,20 @@ repair_rule() {
     ((code == 0 || code > 2)) || fix "a rule of $2 was missing" iptables -w -t "$1" -A "${@:2}" "${rule[@]}"
 }
 
+# Keeps pods from the metadata service. The filter table cannot, because NetworkPolicies accept packets at its top. The
+# routing rule rejects a request at once. The other rule drops what a Service forwards there, and everything while the
+# routing rule is missing: systemd-networkd removes rules that are not its own.
+block_metadata() {
+    [[ $(ip rule show) == *"to $WDRIP_METADATA "* ]] ||
+        fix "the routing rule was missing" ip rule add pref 10 from "$WDRIP_POD_CIDR" to "$WDRIP_METADATA" prohibit
+    repair_rule mangle POSTROUTING -d "$WDRIP_METADATA" -m addrtype ! --src-type LOCAL -j DROP
+}
+
 # repair_rules RANGE
 repair_rules() {
     [[ -d /proc/sys/net/bridge ]] || modprobe --quiet br_netfilter 2>/dev/null
+    # First, because no request of a pod is answered without the next rule.
+    [[ -z ${WDRIP_METADATA-} ]] || block_metadata
     # Pods leave the cluster under their node's address, and reach each other under their own.
     repair_rule nat POSTROUTING -s "$1" ! -d "$WDRIP_POD_CIDR" -j MASQUERADE
     repair_rule filter FORWARD -s "$WDRIP_POD_CIDR" -j ACCEPT

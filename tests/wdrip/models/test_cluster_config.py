@@ -295,12 +295,8 @@ def test_refused_token_shows_nowhere_in_the_error() -> None:
     assert error.__suppress_context__
 
 
-def test_pod_range_must_have_room_for_the_workers() -> None:
-    document = copy.deepcopy(GUIDE)
-    document["iaas"]["workerCount"] = 600
-    assert "607 are needed" in str(refusal(yaml.safe_dump(document)))
-    document["network"]["netMask"] = 26
-    assert ClusterConfig.from_yaml(yaml.safe_dump(document)).iaas.worker_count == 600
+def test_stored_worker_count_is_readable_whatever_the_pod_range() -> None:
+    assert ClusterConfig.from_yaml(changed("iaas.workerCount", 600)).iaas.worker_count == 600
 
 
 def test_additional_zones_follow_the_first_without_duplicates() -> None:

@@ -135,7 +135,7 @@ class ClusterConfig(StoredDocument):
     @model_validator(mode="after")
     def _validate_node_capacity(self) -> Self:
         network = self.network
-        needed = MASTERS_EXPECTED + max(self.iaas.worker_count, 1)
+        needed = MASTERS_EXPECTED + 1
         room = cidrs.node_capacity(network.podcidr, network.net_mask)
         if room < needed:
             # The shortest prefix that divides the pod range into enough node ranges.

@@ -72,6 +72,7 @@ from activities.sandbox.drills import FullDrillStages
 from activities.sandbox.dumps import SandboxDumps, SandboxRequests
 from activities.sandbox.machines import SandboxMachines
 from activities.store.index import Index, Owners
+from activities.store.signing import SigningWatch
 from activities.support.clients import Clients, ConfiguredClients
 from activities.watch.reclaims import ReclaimWatch
 from activities.watch.watch import Watch
@@ -369,11 +370,13 @@ async def serve(config: WdripConfig, environment: Mapping[str, str]) -> None:
         target = client.service_client.config.target_host
         _log.info("ready: task queue %s at %s, namespace %s", names.TASK_QUEUE, target, client.namespace)
         versions = asyncio.create_task(watch_versions(client, build))
+        signing = asyncio.create_task(SigningWatch(client, clients, environment, build).watch())
         heartbeats = asyncio.create_task(send_heartbeats(client, environment))
         key_checks = asyncio.create_task(keys.watch())
         key_checks.add_done_callback(lambda _: stop.set())
         await stop.wait()
         versions.cancel()
+        signing.cancel()
         heartbeats.cancel()
         # `cancel` returns False if the key checks have already ended, and so have stopped the worker.
         failure = None if key_checks.cancel() else key_checks.exception()

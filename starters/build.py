@@ -122,33 +122,36 @@ def upload_packages(version: str | None, addons: Sequence[OptionalAddon], bucket
 
 
 def _open_checked_bucket() -> "Bucket":
-    """Open the bucket and check access to it before the long build."""
+    """Open the bucket, and check access to it and the encryption key before the long build."""
     from starters.client.session import load_config, open_bucket
     from wdrip.package.publish import read_package_index
+    from wdrip.security.encryption import lacks_keys
+    from wdrip.store.keys.master_key import require_bucket_without_key, require_key
 
     bucket = open_bucket(load_config().provider())
     read_package_index(bucket)
+    if lacks_keys(bucket.provider):
+        require_bucket_without_key(bucket.provider.encryption_key_file, bucket)
+    else:
+        require_key(bucket.provider, bucket)
     return bucket
 
 
 def _upload(package: "BuiltPackage | BuiltAddon", bucket: "Bucket") -> None:
-    """Upload the package and its archives to the bucket, and sign them."""
+    """Upload the package and its archives, and sign them. A new bucket gets its encryption key first."""
     from wdrip.package.build import BuiltPackage
     from wdrip.package.publish import publish, publish_images_archive, publish_worker_archive
-    from wdrip.store.keys.master_key import resolve_key_index
+    from wdrip.store.keys.master_key import ensure_key
     from wdrip.store.keys.package_hashes import sign_package
 
+    bucket.ensure()
+    ensure_key(bucket.provider, bucket, log)
     publish(package, bucket, log)
     parts = []
     if isinstance(package, BuiltPackage):
         parts = [publish_worker_archive(package, bucket, log), publish_images_archive(package, bucket, log)]
-    try:
-        for entry in (package.entry, *parts):
-            sign_package(bucket.provider, bucket, entry)
-    except InvalidInput as error:
-        # A new bucket has no key. The first create generates the key and trusts the existing packages.
-        if bucket.provider.require_signed_packages or resolve_key_index(bucket) is not None:
-            log(f"warning: the package is not signed, so clusters may reject it: {error}")
+    for entry in (package.entry, *parts):
+        sign_package(bucket.provider, bucket, entry)
 
 
 def _cache_dir() -> Path:

@@ -91,6 +91,7 @@ PARTS = {
     "lost-masters": Part("released and switched-off masters", 20, _e2e("lost_masters")),
     "pools": Part("node pools and the autoscaler", 20, _e2e("node_pools")),
     "local-data": Part("a database survives each request for its removal", 10, _e2e("local_data")),
+    "forgery": Part("a forged package and a forged backup are refused", 10, _e2e("forgery")),
     "second-computer": Part(
         "a recovery with nothing but ~/.wdrip/config", 5, _e2e("second_computer"), (NEWEST_VERSION,)
     ),

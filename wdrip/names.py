@@ -299,6 +299,11 @@ def backup_index_key(cluster: str) -> str:
     return f"{backup_folder(cluster)}index.json"
 
 
+def signed_lists_prefix(cluster: str) -> str:
+    """Prefix of the signed lists of a cluster's documents (JSON). A key's fingerprint follows."""
+    return f"{backup_folder(cluster)}signed-"
+
+
 def backup_drills_key(cluster: str) -> str:
     """Bucket key of the count of failed drills (JSON, no secrets)."""
     return f"{backup_folder(cluster)}drills.json"

@@ -103,8 +103,9 @@ class Copies(ActivityGroup):
             for make_key in _COPIED_KEYS:
                 key = make_key(record.name, entry.date)
                 content = first.get(key)
-                if content is not None:
-                    second.create(key, content)
+                # An object that exists but reads as missing is not authentic.
+                if content is not None and not second.create(key, content) and second.get(key) is None:
+                    second.put(key, content)
 
     def _copy_snapshot(
         self, record: ClusterRecord, entry: BackupEntry, first: Bucket, second: Bucket, upload_id: str

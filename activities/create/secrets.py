@@ -6,6 +6,7 @@ from temporalio import activity
 
 from activities.store.node_setups import read_uploaded_setups
 from activities.store.packages import hashes_to_pin
+from activities.store.signing import mark_new_secrets
 from activities.support.clients import ActivityGroup
 from activities.tasks import SecretsTask, TransitObject
 from wdrip import names
@@ -42,6 +43,7 @@ class Secrets(ActivityGroup):
         bundle = SecretsBundle.new(token).for_encryption(bool(task.record.config.kubernetes.encrypt_secrets))
         setups = read_uploaded_setups(self._clients, task.record.provider, task.setup_reference)
         bundle = replace(bundle, packages=hashes_to_pin(self._clients, task.record), setups=setups)
+        bundle = mark_new_secrets(self._clients, task.record, bundle)
         with lock_secrets(bucket, task.record.name, "create"):
             bucket.put(key, encrypt_object(bundle.to_bytes(), ensure_copied_key(provider, bucket), key))
         if task.token_reference:

@@ -27,6 +27,8 @@ from wdrip.security.bundle import SecretsBundle
 from wdrip.security.encryption import decrypt_object, encrypt_object
 from wdrip.store.keys.master_key import require_key
 from wdrip.store.keys.secrets_lock import lock_secrets
+from wdrip.store.keys.signed_lists import predates_signatures
+from wdrip.store.keys.signing_mark import with_mark
 
 _LOCK_HOLDER = "recovery"
 
@@ -49,6 +51,8 @@ class RecoveryIdentity(ActivityGroup):
         bucket = self._clients.bucket(record.provider)
         provider = self._clients.provider(record.provider)
         bundle = self._build_restored_secrets(task)
+        # The backup's secrets must not change whether this cluster accepts unsigned documents.
+        bundle = with_mark(bundle, marked=not predates_signatures(provider, bucket, record.name))
         staged = names.staged_secrets_key(record.name, task.attempt_id)
         with lock_secrets(bucket, record.name, _LOCK_HOLDER):
             # Create, not put: a retry must not replace secrets that a machine may already have.

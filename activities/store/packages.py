@@ -11,7 +11,7 @@ from wdrip.errors import PermanentError
 from wdrip.models.base.stored import NotUnderstoodError, read_stored
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.package import REBUILD_INDEX, AddonEntry, PackageEntry, PackageIndex, PackageManifest
-from wdrip.store.keys.package_hashes import is_trusted, package_hash, read_signed
+from wdrip.store.keys.package_hashes import package_hash, read_signed, read_trusted
 
 
 def read_package_index(bucket: Bucket) -> PackageIndex:
@@ -73,15 +73,13 @@ def _find_parts(bucket: Bucket, package: PackageEntry, *keys: str) -> list[Packa
 def hashes_to_pin(clients: Clients, record: ClusterRecord) -> tuple[str, ...]:
     """Return the hashes of the bucket's trusted packages, which a new cluster pins in its secrets."""
     provider, bucket = clients.provider(record.provider), clients.bucket(record.provider)
-    index, signed = read_package_index(bucket), read_signed(provider, bucket)
+    index, trusted = read_package_index(bucket), read_trusted(provider, bucket)
     entries: list[PackageEntry | AddonEntry] = [*index.packages, *index.addons]
     for package in index.packages:
         entries += _find_parts(bucket, package, package.worker_key, package.images_key)
     if record.software:
         entries.append(record.software)
-    allows_unsigned = not provider.require_signed_packages
-    trusted = (entry for entry in entries if is_trusted(entry, signed, unsigned=allows_unsigned))
-    return tuple(sorted({package_hash(entry) for entry in trusted}))
+    return tuple(sorted(set(map(package_hash, entries)).intersection(trusted)))
 
 
 def read_pinned_hashes(clients: Clients, record: ClusterRecord) -> tuple[str, ...] | None:

@@ -22,6 +22,7 @@ from wdrip.models.cluster.owner import Installation
 from wdrip.models.config.backup_policy import CopyTarget
 from wdrip.models.config.provider import Provider, WdripConfig
 from wdrip.security.bundle import SecretsBundle
+from wdrip.store.keys.signed_bucket import SignedBucket
 from wdrip.store.second_copies import second_bucket
 
 _log = getLogger(__name__)
@@ -136,10 +137,17 @@ class ConfiguredClients:
         return ClusterStream.open(server, bundle)
 
 
+class CommandClients(ConfiguredClients):
+    """Clients for the checks and estimates that a command runs itself, possibly without the key."""
+
+    def bucket(self, key: str) -> Bucket:
+        return _bucket(self.provider(key), requires_key=False)
+
+
 # A client reuses its connections, so each provider gets one. A new token in the file is a new provider.
 _ecs = lru_cache(256)(EcsClient)
 _ros = lru_cache(256)(RosClient)
-_bucket = lru_cache(256)(Bucket)
+_bucket = lru_cache(256)(SignedBucket)
 
 
 class ActivityGroup:

@@ -8,7 +8,7 @@ from functools import partial
 
 from activities.create.checklist import CREATE_CHECKS, Candidate
 from activities.store.packages import read_package_index
-from activities.support.clients import ConfiguredClients
+from activities.support.clients import CommandClients
 from starters.client.session import open_bucket
 from starters.runtime.logging import log
 from wdrip import names
@@ -24,7 +24,7 @@ from wdrip.planning.create.versions import choose_build, list_addon_builds
 from wdrip.security.encryption import encrypt_object
 from wdrip.security.key_file import LOSS, is_missing
 from wdrip.store.keys.master_key import ensure_key, require_key, resolve_key_index
-from wdrip.store.keys.package_hashes import is_trusted, read_signed
+from wdrip.store.keys.package_hashes import package_hash, read_trusted
 from wdrip.store.second_copies import require_second_bucket
 
 
@@ -34,7 +34,7 @@ def check_config(provider: Provider, cluster: ClusterConfig) -> None:
     Checks that fail for other reasons, e.g. this user's permissions, are left to the worker.
     """
     bucket = open_bucket(provider)
-    candidate = Candidate(cluster, provider, ConfiguredClients(os.environ))
+    candidate = Candidate(cluster, provider, CommandClients(os.environ))
     checks: tuple[Callable[[], object], ...] = (
         lambda: _check_key(provider, bucket),
         *(partial(check.run, candidate) for check in CREATE_CHECKS if check.in_command),
@@ -96,11 +96,11 @@ def plan_builds(
     config: ClusterConfig, provider: Provider, bucket: Bucket
 ) -> tuple[str | None, list[OptionalAddon]]:
     """Return the Kubernetes version and the add-ons to build. Raises InvalidInput if no build would match."""
-    index, signed = read_package_index(bucket), read_signed(provider, bucket)
+    index, trusted = read_package_index(bucket), read_trusted(provider, bucket)
 
     def is_usable(entry: PackageEntry | AddonEntry) -> bool:
         # An upload may have been interrupted before the package was signed.
-        return is_trusted(entry, signed, unsigned=not provider.require_signed_packages)
+        return package_hash(entry) in trusted
 
     version = choose_build(config, list(filter(is_usable, index.packages)), provider.version_policy)
     if version and minor(etcd := companions(version).etcd) != minor(config.etcd.version):

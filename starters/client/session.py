@@ -88,12 +88,12 @@ def open_bucket(provider: Provider) -> "Bucket":
 
     Raises InvalidInput or PermanentError when the bucket cannot be used.
     """
-    from wdrip.clients.oss import Bucket
+    from wdrip.store.keys.signed_bucket import SignedBucket
 
     # Half of oss2's import time goes to client-side encryption, which wdrip does not use.
     with _lazy_imports("Crypto", "aliyunsdkcore", "aliyunsdkkms"):
         import_module("oss2")
-    bucket = Bucket(provider)
+    bucket = SignedBucket(provider, requires_key=False)
     if not os.path.lexists(provider.encryption_key_file):
         from wdrip.store.keys.restore import restore_key_file
 

@@ -170,10 +170,10 @@ async def _plan_with_price(target: _Target, request: ChangeRequest) -> tuple[Cha
 
 
 def _estimate_price(target: _Target, plan: ChangePlan) -> HourlyPrice:
-    from activities.support.clients import ConfiguredClients
+    from activities.support.clients import CommandClients
     from starters.client.price import estimate_cluster
 
-    return estimate_cluster(ConfiguredClients(target.environment), target.provider.key, target.record, plan)
+    return estimate_cluster(CommandClients(target.environment), target.provider.key, target.record, plan)
 
 
 def _separate_setups(target: _Target, request: ChangeRequest) -> tuple[ChangeRequest, EncryptedUpload]:

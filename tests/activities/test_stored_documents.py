@@ -88,7 +88,7 @@ def cloud_over_http(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Runnin
 def stored(cloud_over_http: RunningCloud, tmp_path: Path, run: Run, unique: ClusterRecord) -> Stored:
     config = tmp_path / "config"
     state = cloud_over_http.context.state_dir
-    write_access(config, "local", state, "127.0.0.1:1", tmp_path / "encryption.key")
+    write_access(config, "local", state, "127.0.0.1:1", state / "encryption.key")
     clients = ConfiguredClients({"WDRIP_CONFIG": str(config)})
     bucket = clients.bucket(PROVIDER)
     bucket.ensure()

@@ -23,7 +23,7 @@ from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.provider import ConfigFile, WdripConfig
 from wdrip.models.events.event import Event
-from wdrip.models.keys import KeyIndex, WorkerKeys
+from wdrip.models.keys import KeyIndex, SignedList, WorkerKeys
 from wdrip.models.package import AddonManifest, PackageIndex, PackageManifest
 from wdrip.models.reconcile.stored_memory import StoredMemory
 from wdrip.models.sandbox.drill import FullDrills
@@ -56,6 +56,7 @@ MODELS = {
     "addon-manifest": AddonManifest,
     "key-index": KeyIndex,
     "worker-keys": WorkerKeys,
+    "signed-list": SignedList,
     "state": ClusterState,
     "schedule": BackupRequest,
     "access": ConfigFile,

@@ -29,6 +29,7 @@ DOCUMENTS = {
     "addon-manifest": "bucket/wdrip/packages/addon.json",
     "key-index": "bucket/wdrip/keys/index/000001",
     "worker-keys": "bucket/wdrip/keys/workers/0123456789abcdef",
+    "signed-list": f"bucket/wdrip/backup/{CLUSTER}/signed-0123456789abcdef.json",
     "state": "temporal/state.json",
     "schedule": "temporal/schedule.json",
     "access": "access.yaml",

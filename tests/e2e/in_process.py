@@ -43,7 +43,7 @@ from tests.starters.conftest import Backend
 from tests.worker_versions import until_started
 from tests.world.commands import Pieces
 from tests.world.examples import example_yaml
-from tests.world.stocked import PACKAGE
+from tests.world.stocked import PACKAGE, sign
 from wdrip import names
 from wdrip.clients.ecs import EcsClient
 from wdrip.clients.oss import Bucket
@@ -52,6 +52,7 @@ from wdrip.clients.throttling import throttling
 from wdrip.models.config.provider import Provider, WdripConfig
 from wdrip.models.package import PackageIndex
 from wdrip.security import pki
+from wdrip.security.encryption import generate_key_file
 from worker import activities, running_workers
 
 _BUILD = "0.3.0-small"
@@ -179,6 +180,8 @@ class InProcessStack:
         index = PackageIndex(packages=[PACKAGE]).model_dump_json().encode()
         self.bucket.put(names.PACKAGE_INDEX_KEY, index)
         self.bucket.put(PACKAGE.key, b"archive")
+        generate_key_file(self.provider.encryption_key_file)
+        sign(self.provider, self.bucket, PACKAGE)
 
     def configure(self, *path: str, to: object) -> None:
         """Change one key of the configuration file; `value` first: of the provider."""

@@ -13,10 +13,10 @@ import pytest
 from tests.e2e.conftest import ExampleConfig
 from tests.e2e.stack import BIN, Output, Stack
 from wdrip import names
-from wdrip.clients.oss import Bucket
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.encryption import decrypt_object, load_key
 from wdrip.store.backups import BackupStore
+from wdrip.store.keys.signed_bucket import SignedBucket
 
 pytestmark = [pytest.mark.machines, pytest.mark.long, pytest.mark.timeout(600)]
 
@@ -34,7 +34,7 @@ class Cluster:
 
     def __init__(self, stack: Stack) -> None:
         self.stack = stack
-        self.bucket = Bucket(stack.provider)
+        self.bucket = SignedBucket(stack.provider)
 
     def back_up(self) -> str:
         """Take a backup; its date."""
@@ -206,7 +206,7 @@ def test_a_damaged_index_is_named_and_mended(cluster: Cluster, taken: str) -> No
     key = names.backup_index_key(NAME)
     listed = cluster.listed()
     cluster.bucket.put(key, b"{")
-    assert f"warning: {key} is damaged" in cluster.list().err
+    assert f"{key} is ignored: it is not signed" in cluster.list().err
     assert cluster.listed() == listed
     assert re.search(rf"warning: {key} .* rebuilt", cluster.verify(taken).err)
     assert key not in cluster.list().err.replace(f"[oss://{cluster.bucket.name}/{key}]", "")

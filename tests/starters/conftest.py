@@ -33,7 +33,7 @@ from tests.world.examples import CONFIG
 from tests.world.existing import add_running_cluster
 from tests.world.fast import connect
 from tests.world.stage import Stage
-from tests.world.stocked import PACKAGE
+from tests.world.stocked import PACKAGE, sign
 from tests.world.world import World
 from wdrip import __version__, names
 from wdrip.clients.oss import Bucket
@@ -151,6 +151,7 @@ class User:
         """As `wdrip build --upload` does."""
         self.bucket.ensure()
         self.bucket.put(names.PACKAGE_INDEX_KEY, _PACKAGE_INDEX)
+        sign(self.provider, self.bucket, PACKAGE)
 
     @property
     def bucket(self) -> Bucket:
@@ -236,6 +237,7 @@ def make_user(backend: Backend, cloud: RunningCloud, home: Path, monkeypatch: py
     if not keys:
         bucket.ensure()
     bucket.put(names.PACKAGE_INDEX_KEY, _PACKAGE_INDEX)
+    sign(user.provider, bucket, PACKAGE)
     return user
 
 

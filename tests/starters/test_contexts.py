@@ -205,7 +205,8 @@ def test_create_does_not_suggest_deleting_another_contexts_cluster(
     """Staging's index does not have the name; the workflow of that name is prod's."""
     provider = WdripConfig.load({"WDRIP_CONFIG": str(user.config)}).provider(STAGING)
     Bucket(provider).delete(names.cluster_key(staging.name))
-    Bucket(provider).put(names.PACKAGE_INDEX_KEY, user.bucket.get(names.PACKAGE_INDEX_KEY) or b"")
+    for key in (names.PACKAGE_INDEX_KEY, names.PACKAGE_HASHES_KEY):
+        Bucket(provider).put(key, user.bucket.get(key) or b"")
     assert create.main(["--config", user.cluster_file(staging.name)]) == 2
     line = error_line(capsys)
     assert_invalid(line, "clusterid", "already exists", PROD)

@@ -1,10 +1,16 @@
 """What a cloud must have before a create: the example's image and one software package."""
 
+import json
+
 from tests.world.cloud import MemoryCloud
 from tests.world.examples import NEW_IMAGE, example_config
 from wdrip import names
 from wdrip.clients.ecs import Image
-from wdrip.models.package import PackageEntry, PackageIndex, PackageVersions
+from wdrip.clients.oss import Bucket
+from wdrip.models.config.provider import Provider
+from wdrip.models.package import AddonEntry, PackageEntry, PackageIndex, PackageVersions
+from wdrip.security.encryption import encrypt_object, load_key
+from wdrip.store.keys.package_hashes import package_hash
 
 PACKAGE = PackageEntry(
     name="kubernetes-v1.20.2-linux-amd64",
@@ -27,7 +33,16 @@ def stock(cloud: MemoryCloud) -> MemoryCloud:
     index = PackageIndex(packages=[PACKAGE])
     cloud.oss.objects[names.PACKAGE_INDEX_KEY] = index.model_dump_json().encode()
     cloud.oss.objects[PACKAGE.key] = b"archive"
+    sign(cloud.provider(""), cloud.oss, PACKAGE)
     return cloud
+
+
+def sign(provider: Provider, bucket: Bucket, *entries: PackageEntry | AddonEntry) -> None:
+    """Make these the bucket's signed packages. Unlike an upload, it does not tie the bucket to the key."""
+    content = json.dumps({"packages": [package_hash(entry) for entry in entries]}).encode()
+    bucket.put(
+        names.PACKAGE_HASHES_KEY, encrypt_object(content, load_key(provider), names.PACKAGE_HASHES_KEY)
+    )
 
 
 def minor_package(minor: int) -> PackageEntry:

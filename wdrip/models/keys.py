@@ -94,6 +94,13 @@ class KeyIndex(Stored):
         return self.model_copy(update={"keys": tuple(keys)})
 
 
+class SignedList(Stored):
+    """`wdrip/backup/<name>/signed-<fingerprint>.json`: documents that need no signature of their own."""
+
+    documents: dict[str, str]
+    """The sha256 of each document, by its key in the bucket."""
+
+
 @dataclass(frozen=True)
 class KeyHolder:
     """What a listing of `wdrip/keys/wrapped/` shows about one access key."""

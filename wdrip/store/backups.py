@@ -82,7 +82,7 @@ class BackupStore:
         key = names.backup_entry_key(self._cluster, date)
         content = self._bucket.get(key)
         if content is None:
-            return None
+            return self._recall_replaced_entry(date)
         try:
             return self._parse_entry(date, content)
         except NotUnderstoodError:
@@ -268,6 +268,13 @@ class BackupStore:
                 # This has no effect if the upload was completed.
                 self._bucket.abort_parts(names.backup_key(self._cluster, date), claim.upload_id)
         self._bucket.delete(key)
+
+    def _recall_replaced_entry(self, date: str) -> BackupEntry | None:
+        """Return the index's copy of an entry that exists, but reads as missing because it is not signed."""
+        if self._bucket.head(names.backup_entry_key(self._cluster, date)) is None:
+            return None
+        index, _ = self._read_index()
+        return index.find_entry(date) if index else None
 
     def _is_readable(self, date: str) -> bool:
         """True if the backup's entry can be parsed or does not exist."""

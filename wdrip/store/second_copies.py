@@ -7,6 +7,7 @@ from wdrip.errors import InvalidInput
 from wdrip.models.backup.index import BackupEntry, SecondCopy
 from wdrip.models.config.backup_policy import BackupPolicy
 from wdrip.models.config.provider import Provider
+from wdrip.store.keys.signed_bucket import SignedBucket
 
 
 def second_bucket(provider: Provider, bucket: str, region: str) -> Bucket:
@@ -17,7 +18,7 @@ def second_bucket(provider: Provider, bucket: str, region: str) -> Bucket:
             f"{bucket} is the primary bucket of the backups",
             "name another bucket, preferably in another region",
         )
-    return Bucket(provider.with_bucket(bucket, region))
+    return SignedBucket(provider.with_bucket(bucket, region))
 
 
 def require_second_bucket(provider: Provider, policy: BackupPolicy) -> None:

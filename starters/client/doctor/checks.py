@@ -16,7 +16,7 @@ from activities.create.checklist import (
     check_references,
     check_zone,
 )
-from activities.support.clients import ConfiguredClients
+from activities.support.clients import CommandClients
 from starters.client.doctor import billing, cloud, sources
 from starters.client.session import find_record, open_bucket
 from starters.client.temporal import no_worker_error, translate_rpc_errors
@@ -90,7 +90,7 @@ def run_checks(
 
     Raises InvalidInput if the context has no usable provider.
     """
-    provider, clients = config.provider(), ConfiguredClients(config.environment)
+    provider, clients = config.provider(), CommandClients(config.environment)
     report = Report(omitted)
     bucket = open_bucket(provider)
     context = f"context {config.current_context}, region {provider.region}"

@@ -17,7 +17,7 @@ from tests.activities.scripted import ScriptedCloud, pool_item
 from tests.wdrip.backup_entries import entry
 from tests.wdrip.planning.change.clusters import NOW, PACKAGES, cluster, file
 from tests.world.examples import NEW_IMAGE
-from tests.world.stocked import stock
+from tests.world.stocked import sign, stock
 from wdrip import names
 from wdrip.clients.ecs import Image
 from wdrip.errors import InvalidInput
@@ -59,6 +59,7 @@ def cloud(tmp_path: Path) -> ScriptedCloud:
     }
     cloud.oss.objects |= {key: document.model_dump_json().encode() for key, document in documents.items()}
     cloud.oss.objects |= {package.key: b"software" for package in PACKAGES}
+    sign(cloud.provider(""), cloud.oss, *PACKAGES)
     return cloud
 
 

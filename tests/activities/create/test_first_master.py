@@ -14,7 +14,7 @@ from activities.support import clock
 from activities.tasks import HandoverTask, NodeTask, SecretsTask
 from tests.activities.conftest import Run
 from tests.world.cloud import MemoryCloud, answer
-from tests.world.stocked import PACKAGE
+from tests.world.stocked import PACKAGE, sign
 from wdrip import names
 from wdrip.errors import PermanentError, TemporaryError, UnreachableError
 from wdrip.models.cluster.record import ClusterRecord, MachineRecord
@@ -153,6 +153,7 @@ def test_a_machine_gets_the_images_of_the_clusters_add_ons_after_its_software(
     index = PackageIndex(packages=[PACKAGE], addons=[addon])
     cloud.oss.objects[names.PACKAGE_INDEX_KEY] = index.model_dump_json().encode()
     cloud.oss.objects[addon.key] = b"archive"
+    sign(cloud.provider(""), cloud.oss, PACKAGE, addon)
     record = task.record.model_copy(update={"addon_packages": [addon.name]})
     run(bootstrap.install_package, task.model_copy(update={"record": record}))
     software, image = [content for _, _, content in cloud.machines.commands]

@@ -14,7 +14,7 @@ from activities.create.validation import UNREACHABLE_TIMEOUT, Validation
 from tests.activities.conftest import Run
 from tests.world.cloud import MemoryCloud
 from tests.world.examples import ACCESS, NEW_IMAGE, example_config
-from tests.world.stocked import PACKAGE
+from tests.world.stocked import PACKAGE, sign
 from wdrip import names
 from wdrip.clients.errors import NotFoundError
 from wdrip.errors import InvalidInput, PermanentError, TemporaryError, UnreachableError
@@ -24,6 +24,7 @@ from wdrip.models.config.manifests import Addons
 from wdrip.models.config.provider import WdripConfig
 from wdrip.models.package import PackageIndex, PackageManifest
 from wdrip.planning.change.differences import with_value
+from wdrip.security.encryption import generate_key_file
 
 REQUEST = CreateRequest(config=example_config("c1"), provider="alibaba.test")
 
@@ -104,6 +105,8 @@ def test_example_files_are_accepted_and_version_differences_are_noted(
     file.chmod(0o600)
     provider = WdripConfig.load({"HOME": str(tmp_path), "WDRIP_CONFIG": str(file)}).provider()
     monkeypatch.setattr(cloud, "provider", lambda key: provider)
+    generate_key_file(provider.encryption_key_file)
+    sign(provider, cloud.oss, PACKAGE)
     found = run(Validation(cloud.clients()).validate_cluster, REQUEST)
     versions = [
         ("1.20.4-aliyun.1", "v1.20.2"),

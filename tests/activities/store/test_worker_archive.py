@@ -14,7 +14,7 @@ from wdrip.models.package import PackageManifest, PackageVersions
 from wdrip.package.archive import Member, write_package_archive
 from wdrip.package.build import BuiltPackage
 from wdrip.package.extract import extract_images_archive, extract_worker_archive
-from wdrip.package.publish import publish, publish_images_archive, publish_worker_archive
+from wdrip.package.publish import publish
 from wdrip.store.keys.package_hashes import sign_package
 
 FOR_ALL = ["bin/kubeadm", "bin/kubelet", "images/pause.tar", "images/coredns.tar", "images/kube-proxy.tar"]
@@ -96,17 +96,9 @@ def test_only_worker_nodes_get_the_part_of_a_signed_upload(built, bucket, create
     assert installed_key("master") == built.entry.key
 
 
-def test_cluster_trusts_the_part_that_was_uploaded_before_the_bucket_had_a_key(
-    built, bucket, create, installed_key
-):
-    publish(built, bucket, print)
-    publish_worker_archive(built, bucket, print)
-    create()
-    assert installed_key() == built.entry.worker_key
-
-
 def test_package_of_an_earlier_version_is_installed_whole(built, bucket, create, installed_key):
     publish(built, bucket, print)
+    sign_package(bucket.provider, bucket, built.entry)
     create()
     assert installed_key() == built.entry.key
 
@@ -137,12 +129,3 @@ def test_images_come_from_the_smallest_trusted_archive_that_has_everything(built
     bucket.delete(built.entry.images_key)
     bucket.delete(built.entry.worker_key)
     assert loaded_key() == built.entry.key
-
-
-def test_cluster_trusts_the_images_that_were_uploaded_before_the_bucket_had_a_key(
-    built, bucket, create, loaded_key
-):
-    publish(built, bucket, print)
-    publish_images_archive(built, bucket, print)
-    create()
-    assert loaded_key() == built.entry.images_key

@@ -25,7 +25,7 @@ from tests.localcloud.running import STRANGER, running_cloud
 from tests.source_server import serving_sources
 from tests.starters.conftest import Backend
 from tests.world.examples import example_yaml
-from tests.world.stocked import PACKAGE
+from tests.world.stocked import PACKAGE, sign
 from tests.world.world import World
 from wdrip import names
 from wdrip.clients.credentials.policy import least_policy
@@ -82,6 +82,7 @@ class Account:
         self.bucket.ensure()
         ensure_key(self.provider, self.bucket, lambda _: None)
         self.bucket.put(names.PACKAGE_INDEX_KEY, PackageIndex(packages=[PACKAGE]).model_dump_json().encode())
+        sign(self.provider, self.bucket, PACKAGE)
 
     def file(self, **sections):
         """Write the example's config.yaml, with these keys added to its sections."""

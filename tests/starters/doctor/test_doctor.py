@@ -360,7 +360,8 @@ def test_a_lost_key_and_an_existing_cluster(account):
     account.prepare()
     account.bucket.put(names.cluster_key(account.name), b"{}")
     account.provider.encryption_key_file.unlink()
-    checks = account.check("--config", account.file(), fails=["key"])
+    checks = account.check("--config", account.file(), fails=["key", "package"])
+    assert "cannot be verified" in checks["package"]["message"]
     assert checks["name"]["status"] == "Warning"
 
 

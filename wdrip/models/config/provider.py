@@ -141,7 +141,8 @@ class ProviderValue(Document):
     require_signed_packages: bool = Field(
         default=False,
         alias="requireSignedPackages",
-        description="Accept only [signed packages](docs/reference/deployment/packages.md#signatures).",
+        description="Not needed: [packages](docs/reference/deployment/packages.md#signatures) are always "
+        "signed. With `true`, the unsigned packages that wdrip 0.6.0 has left are not signed for you.",
     )
 
 

@@ -24,7 +24,7 @@ OpenBucket = Callable[[str, str], Bucket]
 
 @dataclass(frozen=True)
 class EncryptedObject:
-    """The encrypted secrets of a cluster, a backup or a recovery in progress, or the log of a set-up."""
+    """The encrypted secrets of a cluster, a backup or a recovery, a set-up's log, or the packages' hashes."""
 
     bucket: Bucket
     key: str
@@ -48,7 +48,8 @@ class EncryptedObject:
     @property
     def purpose(self) -> str:
         """The object key that decryption requires. A backup's secrets use that of the cluster's secrets."""
-        return self.key if self.key.endswith((".staged.sealed", ".log")) else names.secrets_key(self.cluster)
+        is_original = self.key.endswith((".staged.sealed", ".log")) or self.key == names.PACKAGE_HASHES_KEY
+        return self.key if is_original else names.secrets_key(self.cluster)
 
 
 def cluster_secrets(bucket: Bucket, cluster: str = "") -> list[EncryptedObject]:

@@ -2,20 +2,24 @@
 
 The package index is not encrypted, so whoever can replace a package can also replace its hash there. Two
 encrypted lists of hashes prevent that. Each upload adds to the bucket's list, and each new cluster pins a
-list in its secrets. The pinned list cannot be deleted to make a package look older than signing.
+list in its secrets, so that it can be healed even if the bucket's list is lost.
 """
 
 import json
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Iterator
+from contextlib import suppress
 from logging import getLogger
 
 from wdrip import names
 from wdrip.clients.oss import Bucket
 from wdrip.errors import InvalidInput, PermanentError
+from wdrip.models.base.stored import NotUnderstoodError, read_stored
 from wdrip.models.config.provider import Provider
-from wdrip.models.package import AddonEntry, PackageEntry
-from wdrip.security.encryption import decrypt_object, encrypt_object, load_key
+from wdrip.models.package import AddonEntry, PackageEntry, PackageIndex
+from wdrip.security.encryption import decrypt_object, encrypt_object, lacks_keys, load_key
+from wdrip.store.keys.encrypted_objects import EncryptedObject, backup_secrets, cluster_secrets
 from wdrip.store.keys.master_key import require_key
+from wdrip.store.keys.signing_mark import read_mark
 
 MAX_SIGNED = 1000
 """How many uploads the bucket's list of signed packages keeps."""
@@ -30,17 +34,22 @@ def package_hash(entry: PackageEntry | AddonEntry) -> str:
 
 def sign_package(provider: Provider, bucket: Bucket, entry: PackageEntry | AddonEntry) -> None:
     """Add the package to the bucket's signed list. Raises InvalidInput if the key is not the bucket's."""
-    key, item = require_key(provider, bucket), package_hash(entry)
+    item = package_hash(entry)
     others = [other for other in read_signed(provider, bucket) if other != item]
-    signed = [*others, item][-MAX_SIGNED:]
-    content = json.dumps({"packages": signed}).encode()
-    bucket.put(names.PACKAGE_HASHES_KEY, encrypt_object(content, key, names.PACKAGE_HASHES_KEY))
+    _write_signed(provider, bucket, [*others, item])
+
+
+def sign_existing_packages(provider: Provider, bucket: Bucket) -> None:
+    """Sign the unsigned packages of a bucket from wdrip 0.6.0 or earlier. Call it before marking secrets."""
+    signed = read_signed(provider, bucket)
+    if existing := _list_from_before_signing(provider, bucket, signed):
+        _write_signed(provider, bucket, [*existing, *signed])
 
 
 def read_signed(provider: Provider, bucket: Bucket) -> list[str]:
     """Return the hashes of the signed packages; empty if the list is missing or cannot be decrypted."""
     encrypted = bucket.get(names.PACKAGE_HASHES_KEY)
-    if encrypted is None:
+    if encrypted is None or lacks_keys(provider):
         return []
     try:
         content = decrypt_object(encrypted, load_key(provider), names.PACKAGE_HASHES_KEY)
@@ -50,10 +59,10 @@ def read_signed(provider: Provider, bucket: Bucket) -> list[str]:
     return list(json.loads(content)["packages"])
 
 
-def is_trusted(entry: PackageEntry | AddonEntry, signed: Collection[str], *, unsigned: bool) -> bool:
-    """True if the package is signed. `unsigned` also trusts it if no signed package has the same name."""
-    same_name = [item for item in signed if item.startswith(f"{entry.name}@")]
-    return package_hash(entry) in same_name or (unsigned and not same_name)
+def read_trusted(provider: Provider, bucket: Bucket) -> list[str]:
+    """Return the hashes of the signed packages, and of those that `sign_existing_packages` would sign."""
+    signed = read_signed(provider, bucket)
+    return [*signed, *_list_from_before_signing(provider, bucket, signed)]
 
 
 def require_trusted(
@@ -66,18 +75,56 @@ def require_trusted(
     """Raise InvalidInput unless a machine may install these packages.
 
     pinned: the hashes of the packages that the cluster already trusts.
-    original: the package that the cluster was created with.
+    original: the package that the cluster's signed record names.
     """
-    allow_unsigned = not (pinned or provider.require_signed_packages)
-    if allow_unsigned and original is not None:
-        # The cluster predates signing. Pin its package, or signing another of that name would invalidate it.
-        pinned = (package_hash(original),)
+    # A cluster without pinned hashes is from before they existed, or has lost its secrets.
+    own = pinned or ([package_hash(original)] if original else [])
+    read_others = read_signed if pinned else read_trusted
     for entry in entries:
-        is_pinned = package_hash(entry) in pinned
-        if is_pinned or is_trusted(entry, read_signed(provider, bucket), unsigned=allow_unsigned):
-            continue
-        raise InvalidInput(
-            "package",
-            f"oss://{bucket.name}/{entry.key} is not signed with your encryption key, so it may be forged",
-            f"delete it, and run `wdrip build --upload {entry.build_option}` where the key file is",
-        )
+        if package_hash(entry) not in own and package_hash(entry) not in read_others(provider, bucket):
+            if lacks_keys(provider) and bucket.head(names.PACKAGE_HASHES_KEY):
+                # This is not InvalidInput, so that a command without the key leaves the check to the worker.
+                problem = f"the signature of {entry.name} cannot be verified without the encryption key"
+                raise PermanentError(problem, remedy=f"restore {provider.encryption_key_file}")
+            raise InvalidInput(
+                "package",
+                f"oss://{bucket.name}/{entry.key} is not signed with your encryption key, so it may be "
+                "forged",
+                f"delete it, and run `wdrip build --upload {entry.build_option}` where the key file is",
+            )
+
+
+def _write_signed(provider: Provider, bucket: Bucket, hashes: list[str]) -> None:
+    content, key = json.dumps({"packages": hashes[-MAX_SIGNED:]}).encode(), require_key(provider, bucket)
+    bucket.put(names.PACKAGE_HASHES_KEY, encrypt_object(content, key, names.PACKAGE_HASHES_KEY))
+
+
+def _list_from_before_signing(provider: Provider, bucket: Bucket, signed: Collection[str]) -> list[str]:
+    """Return the hashes of the unsigned packages that wdrip 0.6.0 accepted, if the bucket is still as that
+    version left it. It accepted those whose name no signed package had."""
+    index = PackageIndex()
+    with suppress(NotUnderstoodError):
+        index = read_stored(PackageIndex, bucket.get(names.PACKAGE_INDEX_KEY) or b"", names.PACKAGE_INDEX_KEY)
+    signed_names = {item.partition("@")[0] for item in signed}
+    entries: list[PackageEntry | AddonEntry] = [*index.packages, *index.addons]
+    unsigned = [package_hash(entry) for entry in entries if entry.name not in signed_names]
+    if not unsigned or provider.require_signed_packages:
+        return []
+    return unsigned if _predates_signatures(provider, bucket) else []
+
+
+def _predates_signatures(provider: Provider, bucket: Bucket) -> bool:
+    """True if the bucket has secrets, and none of them requires signatures."""
+
+    def list_secrets() -> Iterator[EncryptedObject]:
+        yield from cluster_secrets(bucket)
+        # Backups are listed oldest first, so each cluster's newest one remains.
+        yield from {secrets.cluster: secrets for secrets in backup_secrets(bucket)}.values()
+
+    has_unmarked = False
+    for secrets in list_secrets():
+        with suppress(InvalidInput):
+            if mark := read_mark(secrets, load_key(provider)):
+                return False
+            has_unmarked |= mark is not None
+    return has_unmarked

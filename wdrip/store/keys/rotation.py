@@ -2,7 +2,7 @@
 
 1. The new key is added to the key file, and then to the bucket's index as pending.
 2. Once every running worker reports that it has the key, and it has a second copy, the key becomes active.
-3. Every object is re-encrypted, and the index records that the rotation is finished.
+3. Every object is re-encrypted or signed again, and the index records that the rotation is finished.
 
 Each write is atomic and no key is ever removed from the file, so the file can always decrypt every object.
 The index records the current step, and an interrupted rotation continues there.
@@ -40,6 +40,8 @@ from wdrip.store.keys.encrypted_objects import (
 from wdrip.store.keys.index import update_index
 from wdrip.store.keys.master_key import list_encrypted_objects, require_active_key, resolve_key_index
 from wdrip.store.keys.secrets_lock import LEASE, Lock, LockedError, rotation_lock
+from wdrip.store.keys.signed_bucket import SignedBucket
+from wdrip.store.keys.signed_lists import predates_signatures, write_signed_list
 from wdrip.store.keys.wrapped import CannotWrapError, list_holders, read_wrapped, store_wrapped
 
 PAUSE_SECONDS = 1.0
@@ -165,6 +167,7 @@ class Rotation:
         self._wait(
             "the secrets of clusters", reencrypt_remaining, "the key file can still decrypt everything"
         )
+        self._reencrypt_object(EncryptedObject(self.bucket, names.PACKAGE_HASHES_KEY), keys, result)
         # A bucket without a key adopts the file's first one, which must not be the retired key.
         if (in_file := load_key(self.provider)).id != fingerprint:
             replace_file(self._path, in_file.select(fingerprint))
@@ -201,6 +204,7 @@ class Rotation:
                 self._reencrypt_object(encrypted, keys, result, lock)
         self._reencrypt_backups(cluster, keys, result)
         self._reencrypt_second_copies(cluster, keys, result)
+        self._sign_documents(self.bucket, cluster, keys, result)
         for encrypted in setup_logs(self.bucket, cluster):
             self._reencrypt_object(encrypted, keys, result)
 
@@ -224,10 +228,27 @@ class Rotation:
             with rotation_lock(self.bucket, cluster, self._holder).hold():
                 pass
             try:
-                for encrypted in backup_secrets(self.open_bucket(name, region), cluster):
+                second = self.open_bucket(name, region)
+                for encrypted in backup_secrets(second, cluster):
                     self._reencrypt_object(encrypted, keys, result)
+                self._sign_documents(second, cluster, keys, result)
             except ForbiddenError as error:
                 result.left[f"oss://{name}/{names.backup_folder(cluster)}"] = str(error)
+
+    def _sign_documents(
+        self, bucket: Bucket, cluster: str, keys: MasterKey, result: ReencryptionResult
+    ) -> None:
+        """Sign a list of the cluster's authentic documents, so that they stay valid without the old key."""
+        self._renew_lock()
+        prefix = names.signed_lists_prefix(cluster)
+        if predates_signatures(self.provider, bucket, cluster) and not any(bucket.list(prefix)):
+            # An older worker may still manage the cluster, and a list would lock it out.
+            return
+        try:
+            # The command's own bucket also returns the documents that it cannot verify.
+            write_signed_list(SignedBucket(bucket.provider), cluster, keys.id)
+        except InvalidInput as error:
+            result.left[f"oss://{bucket.name}/{prefix}{keys.id}.json"] = error.problem
 
     def _reencrypt_object(
         self,

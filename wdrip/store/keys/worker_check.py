@@ -27,6 +27,7 @@ from wdrip.store.keys.master_key import (
     resolve_key_index,
 )
 from wdrip.store.keys.restore import restore_key_file
+from wdrip.store.keys.signed_bucket import SignedBucket
 from wdrip.store.keys.upkeep import WrappedKeyUpkeep
 
 CHECK_SECONDS = 10.0
@@ -35,7 +36,7 @@ CHECK_SECONDS = 10.0
 _TIMEOUT_SECONDS = 20
 
 _log = getLogger("wdrip.worker")
-_bucket = cache(Bucket)
+_bucket = cache(SignedBucket)
 
 
 class KeyWatch:
@@ -64,8 +65,8 @@ class KeyWatch:
         config = WdripConfig.load(self._environment)
         required, optional = self._providers(config)
         if not required and not optional:
-            for error in config.find_unusable_providers().values():
-                raise error
+            for unusable in config.find_unusable_providers().values():
+                raise unusable
         errors = await self._check_all(config, required)
         _require_key_file_or_generation(required, errors)
         for provider_name, error in errors.items():

@@ -20,6 +20,7 @@ from wdrip.models.change_state.change import ChangeStage, StageKind
 from wdrip.models.change_state.template import Template
 from wdrip.models.cluster.record import Versions
 from wdrip.models.package import PackageManifest
+from wdrip.store.keys.package_hashes import sign_package
 
 COMPONENTS = ("kube-apiserver", "kube-controller-manager", "kube-scheduler")
 CONFIG_MAPS = "/api/v1/namespaces/kube-system/configmaps"
@@ -94,6 +95,7 @@ class PreflightCluster:
             arguments = dict.fromkeys(COMPONENTS, FLAGS)
             manifest = PackageManifest(**entry.model_dump(), arguments=arguments)
             self.cloud.oss.objects[entry.key] = b"software"
+            sign_package(self.cloud.provider(""), self.cloud.oss, entry)
             self.cloud.oss.objects[entry.manifest_key] = manifest.model_dump_json().encode()
         machines = self.cloud.machines
         masters = [machines.add(f"i-m{number}", recovery.tags(), names.ROLE_MASTER) for number in range(3)]

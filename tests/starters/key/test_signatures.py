@@ -1,0 +1,398 @@
+"""Somebody who can write to the bucket, but has no key, chooses neither a record nor a backup.
+
+`Site.plain` writes as that person does, and as wdrip 0.6.0 did.
+"""
+
+import asyncio
+import json
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime
+from functools import cached_property
+from types import SimpleNamespace
+
+import pytest
+
+from activities.backup.backups import apply_retention
+from activities.create.secrets import Secrets
+from activities.recovery.offers import read_backup_record
+from activities.store import signing
+from activities.store.index import Index
+from activities.store.records import read_record
+from activities.store.signing import UNSIGNED_WRITERS, SigningWatch, enforce_for
+from activities.support.clients import ConfiguredClients
+from activities.tasks import SecretsTask
+from starters.client.session import find_record, open_bucket
+from tests.starters.key.team import REGION, Team
+from tests.wdrip.backup_entries import entry
+from tests.world.examples import example_config
+from tests.world.stocked import PACKAGE
+from wdrip import names
+from wdrip.clients.oss import Bucket
+from wdrip.errors import InvalidInput, PermanentError, RecordGoneError, TemporaryError
+from wdrip.models.backup.index import SecondCopy
+from wdrip.models.backup.last_recovery import last_recovery_key
+from wdrip.models.backup.timeline import timeline_prefix
+from wdrip.models.cluster.record import ClusterRecord, Phase, Versions
+from wdrip.models.deployment import Deployment, OpenWorkflow
+from wdrip.models.package import PackageIndex
+from wdrip.security.bundle import SecretsBundle
+from wdrip.security.encryption import decrypt_object, generate_key_file
+from wdrip.security.key_file import MasterKey
+from wdrip.store.backups import BackupStore
+from wdrip.store.keys.package_hashes import require_trusted, sign_package
+from wdrip.store.keys.rotation import Rotation
+from wdrip.store.keys.signed_bucket import SignedBucket
+from wdrip.store.second_copies import second_bucket
+
+FIRST, SECOND, LATER = "20260101-0000", "20260101-0010", "20260101-0020"
+FORGED_PACKAGE = PACKAGE.model_copy(update={"name": "kubernetes-v1.20.4-linux-amd64", "sha256": "cd" * 32})
+
+
+@dataclass
+class Site:
+    team: Team
+    bundle: SecretsBundle = field(default_factory=lambda: SecretsBundle.new("abcdef.0123456789abcdef"))
+
+    @cached_property
+    def plain(self) -> Bucket:
+        return Bucket(self.team.provider)
+
+    @cached_property
+    def plain_copies(self) -> Bucket:
+        return Bucket(self.team.copies.provider)
+
+    @property
+    def clients(self) -> ConfiguredClients:
+        return ConfiguredClients({"WDRIP_CONFIG": str(self.team.config)})
+
+    def worker(self, bucket: Bucket | None = None) -> SignedBucket:
+        """The bucket as a worker sees it that has just started."""
+        return SignedBucket((bucket or self.plain).provider)
+
+    def dates(self, name: str = "prod", bucket: Bucket | None = None) -> list[str]:
+        index = BackupStore(self.worker(bucket), name).index()
+        assert not index.not_understood
+        return [backup.date for backup in index.entries]
+
+    def record(self, name: str = "prod", **changes: object) -> ClusterRecord:
+        now, versions = datetime.now(UTC), Versions(kubernetes="1.20.2", etcd="3.4.23", runtime="containerd")
+        fields = {"name": name, "uid": f"uid-{name}", "provider": self.team.provider.key, "region": REGION}
+        fields |= {"phase": Phase.RUNNING, "config": example_config(name), "asked": versions}
+        return ClusterRecord(**fields | {"created": now, "updated": now} | changes)
+
+    def write_record(self, bucket: Bucket, name: str = "prod", **changes: object) -> None:
+        bucket.put(
+            names.cluster_key(name), self.record(name, **changes).model_dump_json(by_alias=True).encode()
+        )
+
+    def create(self, name: str = "prod") -> ClusterRecord:
+        """Create a cluster as this version does, with two backups."""
+        self.write_record(self.worker(), name)
+        Secrets(self.clients).issue_secrets(SecretsTask(record=self.record(name), token_reference=None))
+        self.back_up(self.worker(), FIRST, SECOND, name=name)
+        return self.record(name)
+
+    def create_old(self, name: str = "prod") -> None:
+        """Leave a cluster as 0.6.0 did, with two backups that have second copies."""
+        self.write_record(self.plain, name)
+        self.plain.put(names.secrets_key(name), self.team.encrypt(name, self.bundle.to_bytes()))
+        now = datetime.now(UTC)
+        copy = SecondCopy(bucket=self.plain_copies.name, region=REGION, due_since=now, copied_at=now)
+        self.plain_copies.ensure()
+        self.back_up(self.plain_copies, FIRST, SECOND, name=name)
+        self.back_up(self.plain, FIRST, SECOND, name=name, second_copy=copy)
+
+    def delete(self, name: str = "prod") -> None:
+        self.plain.delete(names.secrets_key(name))
+        self.plain.delete(names.cluster_key(name))
+
+    def back_up(self, bucket: Bucket, *dates: str, name: str = "prod", **changes: object) -> None:
+        secrets = self.plain.get(names.secrets_key(name)) or bucket.get(names.backup_secrets_key(name, FIRST))
+        for date in dates:
+            made = entry(date, name=name, cluster_uid=f"uid-{name}", **changes)
+            bucket.put(made.path, b"snapshot")
+            bucket.put(names.backup_secrets_key(name, date), secrets)
+            bucket.put(names.backup_config_key(name, date), self.record(name).model_dump_json().encode())
+            BackupStore(bucket, name, indexed=bucket.name == self.plain.name).write_entry(made)
+
+    def index_packages(self, *packages) -> None:
+        self.plain.put(names.PACKAGE_INDEX_KEY, PackageIndex(packages=packages).model_dump_json().encode())
+
+    def trusts(self, package) -> bool:
+        with suppress(InvalidInput):
+            require_trusted(self.team.provider, self.worker(), [package])
+            return True
+        return False
+
+    def move(self, name: str = "prod") -> None:
+        enforce_for(self.clients, self.team.provider.key, name)
+
+    def delete_lists(self, name: str = "prod") -> None:
+        (found,) = self.plain.list(names.signed_lists_prefix(name))
+        self.plain.delete(found.key)
+
+    def rotate_and_drop_old_key(self) -> None:
+        provider = self.team.provider
+
+        def open_second(name: str, region: str) -> Bucket:
+            return second_bucket(provider, name, region)
+
+        self.team.check_keys()
+        rotation = Rotation(provider, open_bucket(provider), open_second, dict, print, 60)
+        with rotation.exclusive():
+            fingerprint, _ = rotation.add_key()
+            rotation.activate(fingerprint)
+            assert not rotation.reencrypt(fingerprint).left
+        self.team.key_file.write_text(MasterKey(self.team.keys.select(fingerprint).key).text())
+
+
+@pytest.fixture
+def site(team: Team) -> Site:
+    generate_key_file(team.key_file)
+    team.bucket.ensure()
+    return Site(team)
+
+
+@pytest.fixture(params=["new", "moved"])
+def prod(request: pytest.FixtureRequest, site: Site) -> ClusterRecord:
+    """A cluster that requires signatures."""
+    if request.param == "new":
+        return site.create()
+    site.create_old()
+    site.move()
+    return site.record()
+
+
+def test_forged_backups_are_not_listed_and_displace_no_good_one(site, prod, caplog):
+    forged = [f"2026020{day}-0000" for day in range(1, 7)]
+    site.back_up(site.plain, *forged)
+    site.plain.put(names.backup_entry_key("prod", "20260301-0000"), b"not JSON")
+    assert site.dates() == [SECOND, FIRST]
+    assert f"{forged[0]}/backup.json is ignored: it is not signed" in caplog.text
+    only_newest = prod.config.backup.model_validate({"keep": 2, "tiers": {"hourly": 0, "daily": 0}})
+    record = prod.model_copy(update={"config": prod.config.model_copy(update={"backup": only_newest})})
+    result = apply_retention(BackupStore(site.worker(), "prod"), record)
+    assert (result.removed, result.lost, site.dates()) == ((), (), [SECOND, FIRST])
+
+
+def test_a_changed_entry_is_replaced_by_its_copy_in_the_index(site, prod):
+    key, store = names.backup_entry_key("prod", SECOND), BackupStore(site.worker(), "prod")
+    original = store.entry(SECOND)
+    site.plain.put(key, site.plain.get(key).replace(original.sha256.encode(), b"e" * 64))
+    assert store.entry(SECOND) == original
+    assert store.rewrite_index().find_entry(SECOND) == original
+
+
+def test_a_changed_copy_of_the_record_is_not_restored(site, prod):
+    key, backup = names.backup_config_key("prod", FIRST), entry(FIRST, name="prod")
+    assert read_backup_record(site.clients, prod.provider, backup).uid == prod.uid
+    site.plain.put(key, site.plain.get(key).replace(b'"stack_id":""', b'"stack_id":"x"'))
+    with pytest.raises(PermanentError, match="choose another backup"):
+        read_backup_record(site.clients, prod.provider, backup)
+
+
+def test_a_forged_record_is_ignored_until_the_workflow_has_written_its_own(site, prod):
+    site.write_record(site.plain, software=FORGED_PACKAGE)
+    with pytest.raises(RecordGoneError):
+        read_record(site.clients, prod.key.any_copy)
+    assert find_record(open_bucket(site.team.provider), "prod") is None
+    Index(site.clients).save_record(prod)
+    assert read_record(site.clients, prod.key).software is None
+
+
+def test_every_kind_of_document_is_signed_readable_and_bound_to_its_key(site):
+    site.create()
+    site.create("other")
+    makers = [names.cluster_key, names.stored_objects_key, names.memory_key, last_recovery_key]
+    makers += [lambda name: names.backup_claim_key(name, FIRST), lambda name: names.sandbox_key(name, "read")]
+    makers += [lambda name: f"{timeline_prefix(name)}uid/history/1-2.json"]
+    worker = site.worker()
+    for make_key in makers:
+        worker.put(make_key("prod"), b'{"a": 1}')
+        stored = site.plain.get(make_key("prod"))
+        assert json.loads(stored).keys() == {"a", "signature"}
+        assert worker.get(make_key("prod")) == worker.read(make_key("prod")).content == b'{"a": 1}'
+        site.plain.put(make_key("other"), stored)
+        assert worker.get(make_key("other")) is None
+        for forged in (b'{"a": 1}', stored.replace(b"1", b"2", 1), stored[:-1] + b', "a": 2}'):
+            site.plain.put(make_key("prod"), forged)
+            assert worker.get(make_key("prod")) is worker.read(make_key("prod")).content is None
+
+
+def test_deleting_the_secrets_or_inventing_a_cluster_opens_nothing(site, prod):
+    site.plain.delete(names.secrets_key("prod"))
+    for name in ("prod", "invented"):
+        site.write_record(site.plain, name, stack_id="forged")
+        site.move(name)
+        assert site.worker().get(names.cluster_key(name)) is None
+
+
+def test_a_move_signs_the_packages_backups_and_copies_that_exist_and_no_later_ones(site):
+    site.index_packages(PACKAGE)
+    site.create_old()
+    assert site.trusts(PACKAGE)
+    site.move()
+    site.index_packages(PACKAGE, FORGED_PACKAGE)
+    assert (site.trusts(PACKAGE), site.trusts(FORGED_PACKAGE)) == (True, False)
+    assert find_record(site.worker(), "prod").uid == "uid-prod"
+    for bucket in (site.plain, site.plain_copies):
+        site.back_up(bucket, LATER)
+        site.move()
+        assert site.dates(bucket=bucket) == [SECOND, FIRST]
+    key = names.secrets_key("prod")
+    assert SecretsBundle.from_bytes(decrypt_object(site.plain.get(key), site.team.keys, key)) == site.bundle
+
+
+@pytest.mark.parametrize("is_deleted", [False, True])
+def test_deleting_the_lists_adds_nothing_unsigned(site, is_deleted):
+    site.index_packages(PACKAGE)
+    site.create_old()
+    if is_deleted:
+        site.delete()
+    site.move()
+    assert site.dates() == [SECOND, FIRST]
+    site.delete_lists()
+    site.plain.delete(names.PACKAGE_HASHES_KEY)
+    # The secrets of an old backup must not make the cluster look old again.
+    site.plain.put(names.secrets_key("prod"), site.plain.get(names.backup_secrets_key("prod", FIRST)))
+    site.back_up(site.plain, LATER)
+    site.index_packages(FORGED_PACKAGE)
+    site.move()
+    assert (site.dates(), site.trusts(FORGED_PACKAGE)) == ([], False)
+
+
+def test_a_cluster_of_an_older_worker_is_not_locked_out_by_another(site):
+    site.create_old()
+    site.create_old("waiting")
+    site.move()
+    site.back_up(site.worker(), LATER, name="waiting")
+    # 0.6.0 keeps the unknown signature when it rewrites an entry.
+    old_store = BackupStore(site.plain, "waiting")
+    old_store.write_entry(old_store.entry(LATER).model_copy(update={"base_only": True}))
+    site.move("waiting")
+    assert site.dates("waiting") == [LATER, SECOND, FIRST]
+    rewritten = BackupStore(site.worker(), "waiting").entry(LATER)
+    assert (rewritten.base_only, rewritten.model_extra) == (True, {})
+
+
+def test_a_new_cluster_can_restore_the_backups_of_a_deleted_one_of_its_name(site):
+    site.index_packages(PACKAGE)
+    site.create_old()
+    site.delete()
+    Secrets(site.clients).issue_secrets(SecretsTask(record=site.record(), token_reference=None))
+    site.back_up(site.plain, LATER)
+    assert (site.dates(), site.trusts(PACKAGE)) == ([SECOND, FIRST], True)
+
+
+def test_an_interrupted_move_locks_nothing_out_and_is_continued(site, monkeypatch):
+    site.create_old()
+
+    def fail(*_arguments, **_options):
+        raise TemporaryError("the bucket does not answer")
+
+    with monkeypatch.context() as patch, pytest.raises(TemporaryError):
+        patch.setattr("wdrip.store.keys.signed_lists.add_mark", fail)
+        site.move()
+    assert site.dates() == site.dates(bucket=site.plain_copies) == [SECOND, FIRST]
+    site.move()
+    site.back_up(site.plain, LATER)
+    assert site.dates() == [SECOND, FIRST]
+
+
+def test_after_a_rotation_the_new_key_alone_verifies_everything(site, prod):
+    site.create_old("waiting")
+    sign_package(site.team.provider, site.plain, PACKAGE)
+    site.back_up(site.plain, LATER)
+    old_key = site.team.key_file.with_name("old.key")
+    old_key.write_text(site.team.keys.text())
+    site.rotate_and_drop_old_key()
+    assert (site.dates(), site.trusts(PACKAGE)) == ([SECOND, FIRST], True)
+    assert find_record(site.worker(), "prod").uid == prod.uid
+    site.write_record(SignedBucket(replace(site.team.provider, encryption_key_file=old_key)), stack_id="x")
+    assert find_record(site.worker(), "prod") is None
+    site.back_up(site.plain, LATER, name="waiting")
+    assert site.dates("waiting") == [LATER, SECOND, FIRST]
+
+
+def test_second_copies_are_enough_after_a_move_and_a_rotation(site):
+    site.create_old()
+    site.move()
+    site.back_up(site.worker(site.plain_copies), LATER)
+    site.rotate_and_drop_old_key()
+    site.back_up(site.plain_copies, "20260201-0000")
+    assert site.dates(bucket=site.plain_copies) == [LATER, SECOND, FIRST]
+
+
+def test_another_computer_verifies_with_the_restored_key(site, prod, monkeypatch):
+    site.team.check_keys()
+    site.back_up(site.plain, LATER)
+    other = site.team.another_machine()
+    monkeypatch.setenv("WDRIP_CONFIG", str(other.config))
+    entries = BackupStore(open_bucket(other.provider), "prod").index().entries
+    assert [backup.date for backup in entries] == [SECOND, FIRST]
+
+
+@pytest.mark.parametrize("has_other_key", [False, True])
+def test_without_the_key_a_command_lists_and_a_worker_fails(site, has_other_key):
+    site.create()
+    other = site.team.another_machine()
+    if has_other_key:
+        generate_key_file(other.key_file)
+    record = find_record(SignedBucket(other.provider, requires_key=False), "prod")
+    assert (record.uid, record.model_extra) == ("uid-prod", {})
+    with pytest.raises(InvalidInput, match=r"^encryptionKeyFile: "):
+        find_record(SignedBucket(other.provider), "prod")
+
+
+def test_a_worker_that_loses_its_key_file_goes_on_signing(site):
+    site.create()
+    worker, keys = site.worker(), site.team.keys
+    assert find_record(worker, "prod")
+    site.team.key_file.unlink()
+    site.back_up(worker, LATER)
+    site.team.key_file.write_text(keys.text())
+    assert site.dates() == [LATER, SECOND, FIRST]
+
+
+@pytest.fixture
+def check_rollout(site, monkeypatch):
+    """Run one worker's check while Temporal reports this routing, and these builds by workflow ID."""
+
+    async def query(*_arguments, **_options):
+        return site.record()
+
+    client = SimpleNamespace(get_workflow_handle=lambda _: SimpleNamespace(query=query))
+    watch = SigningWatch(client, site.clients, {"WDRIP_CONFIG": str(site.team.config)}, "new")
+
+    def check(deployment, builds):
+        workflows = [OpenWorkflow(id_, "Backup" if "/" in id_ else "Cluster", builds[id_]) for id_ in builds]
+        answers = {"describe_deployment": deployment, "open_workflows": workflows, "get_storage_format": 0}
+        for name, answer in answers.items():
+            monkeypatch.setattr(signing, name, lambda *_, answer=answer: asyncio.sleep(0, answer))
+        asyncio.run(watch.check())
+        lists = site.plain.list(names.BACKUP_PREFIX)
+        return {info.key.split("/")[2] for info in lists if "/signed-" in info.key}
+
+    yield check
+    UNSIGNED_WRITERS.clear()
+
+
+def test_signatures_are_enforced_once_no_older_worker_can_take_a_backup(site, check_rollout):
+    for name in ("prod", "gone", "elsewhere"):
+        site.create_old(name)
+    site.delete("gone")
+    assert check_rollout(Deployment(current="old", ramping="new", percentage=10), {"prod": "new"}) == set()
+    promoted = Deployment(current="new")
+    assert check_rollout(promoted, {"prod": "old"}) == {"gone"}
+    assert check_rollout(promoted, {"prod": "new", "prod/backup": "old"}) == {"gone"}
+    assert check_rollout(promoted, {"prod": "new", "other": "old"}) == {"gone", "prod"}
+
+
+def test_a_cluster_that_is_created_during_a_ramp_keeps_the_backups_of_older_workers(site, check_rollout):
+    check_rollout(Deployment(current="old", ramping="new", percentage=10), {})
+    site.create()
+    site.back_up(site.plain, LATER)
+    assert check_rollout(Deployment(current="new"), {"prod": "new"}) == {"prod"}
+    site.back_up(site.plain, "20260201-0000")
+    assert site.dates() == [LATER, SECOND, FIRST]

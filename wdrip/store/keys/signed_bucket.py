@@ -1,0 +1,132 @@
+"""A bucket that signs the documents of clusters when it writes them, and verifies them when it reads them.
+
+A document that is not authentic reads as missing. Its writer could have deleted it as well, and every reader
+copes with that: a workflow writes its record again, and a recovery chooses among the other backups.
+"""
+
+import hashlib
+import re
+from contextlib import suppress
+from functools import lru_cache
+from logging import getLogger
+
+from wdrip import names
+from wdrip.clients.oss import Bucket, ObjectContent
+from wdrip.errors import InvalidInput
+from wdrip.models.base.stored import read_stored
+from wdrip.models.config.provider import Provider
+from wdrip.models.keys import SignedList
+from wdrip.security.encryption import lacks_keys, load_key
+from wdrip.security.key_file import MasterKey
+from wdrip.security.signatures import open_document, remove_signature, sign_document
+from wdrip.store.keys.master_key import ensure_key
+from wdrip.store.keys.signing_mark import find_mark
+
+_DOCUMENT = re.compile(
+    rf"{names.BUCKET_PREFIX}/(?:(?:clusters|objects|memory)/(.+)|(?:backup|timeline)/([^/]+)/.+)\.json",
+    re.DOTALL,
+)
+
+_log = getLogger(__name__)
+
+
+def find_document_cluster(key: str) -> str:
+    """Return the name of the cluster whose document has this key; empty for any other object."""
+    found = _DOCUMENT.fullmatch(key)
+    return (found[1] or found[2]) if found else ""
+
+
+def digest_document(content: bytes) -> str:
+    """Return the hash under which a `SignedList` has a document that `SignedBucket.get` has returned."""
+    return hashlib.sha256(content).hexdigest()
+
+
+class SignedBucket(Bucket):
+    """A document is authentic if it is signed, if it is in its cluster's signed list, or if its cluster is
+    from before signatures and has no such list yet."""
+
+    def __init__(self, provider: Provider, *, requires_key: bool = True) -> None:
+        """requires_key: False for commands, which also show the clusters whose key they do not have."""
+        super().__init__(provider)
+        self._requires_key = requires_key
+        self._last_keys: MasterKey | None = None
+        self._listed: dict[str, frozenset[tuple[str, str]]] = {}
+        """The keys and hashes in each cluster's signed lists. They stay here if the lists are deleted."""
+
+    def put(self, key: str, content: bytes) -> str:
+        return super().put(key, self._sign(key, content))
+
+    def create(self, key: str, content: bytes) -> bool:
+        return super().create(key, self._sign(key, content))
+
+    def get(self, key: str) -> bytes | None:
+        return self._verify(key, super().get(key))
+
+    def read(self, key: str, known: str = "") -> ObjectContent:
+        found = super().read(key, known)
+        if found.content is None:
+            return found
+        content = self._verify(key, found.content)
+        return ObjectContent("" if content is None else found.etag, content)
+
+    def _sign(self, key: str, content: bytes) -> bytes:
+        if not find_document_cluster(key):
+            return content
+        if self._last_keys is None and lacks_keys(self.provider):
+            # The first record of a new bucket precedes its first secrets.
+            ensure_key(self.provider, self)
+        return sign_document(content, self._load_keys(), key)
+
+    def _verify(self, key: str, stored: bytes | None) -> bytes | None:
+        """Return the document without its signature; None unless it is authentic.
+
+        Raises InvalidInput if the key file is missing, or lacks the key of the document's cluster.
+        """
+        cluster = find_document_cluster(key)
+        if stored is None or not cluster:
+            return stored
+        try:
+            keys = self._load_keys()
+            if (content := open_document(stored, keys, key)) is not None:
+                return content
+            content = remove_signature(stored)
+            if self._accepts_unsigned(cluster, (key, digest_document(content)), keys):
+                return content
+        except InvalidInput:
+            if self._requires_key:
+                raise
+            return remove_signature(stored)
+        _warn_once(f"oss://{self.name}/{key}", digest_document(stored))
+        return None
+
+    def _accepts_unsigned(self, cluster: str, item: tuple[str, str], keys: MasterKey) -> bool:
+        if item in self._listed.get(cluster, ()):
+            return True
+        # The mark is written after the list. Reading it first cannot find the mark, and miss the list.
+        mark = find_mark(self, cluster, keys)
+        self._read_lists(cluster, keys)
+        if cluster in self._listed:
+            return item in self._listed[cluster]
+        return not (self._requires_key if mark is None else mark)
+
+    def _read_lists(self, cluster: str, keys: MasterKey) -> None:
+        lists = []
+        for info in self.list(names.signed_lists_prefix(cluster)):
+            if content := open_document(super().get(info.key) or b"", keys, info.key):
+                lists.append(read_stored(SignedList, content, info.key))
+        if lists:
+            self._listed[cluster] = frozenset(item for one in lists for item in one.documents.items())
+
+    def _load_keys(self) -> MasterKey:
+        """Return the keys. If their file is lost or damaged, backups and healing go on with the last ones."""
+        if self._last_keys is None:
+            self._last_keys = load_key(self.provider)
+        else:
+            with suppress(InvalidInput):
+                self._last_keys = load_key(self.provider)
+        return self._last_keys
+
+
+@lru_cache(1024)
+def _warn_once(url: str, _digest: str) -> None:
+    _log.warning("%s is ignored: it is not signed with your encryption key, so it is forged or damaged", url)

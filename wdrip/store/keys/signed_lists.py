@@ -1,0 +1,102 @@
+"""Signs the documents that a cluster already has, by writing a signed list of their hashes.
+
+Signing each document in place would race with the worker that updates it, and is impossible in an immutable
+bucket. A cluster gets a list when it has moved from wdrip 0.6.0 or earlier, and at each rotation of the key.
+"""
+
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from functools import partial
+from logging import getLogger
+
+from wdrip import names
+from wdrip.clients.errors import ForbiddenError, ImmutableError, NotFoundError
+from wdrip.clients.oss import Bucket
+from wdrip.errors import InvalidInput
+from wdrip.models.backup.timeline import timeline_prefix
+from wdrip.models.config.provider import Provider
+from wdrip.models.keys import SignedList
+from wdrip.security.encryption import load_key
+from wdrip.security.key_file import MasterKey
+from wdrip.store.keys.encrypted_objects import (
+    PARALLEL_READS,
+    OpenBucket,
+    backup_secrets,
+    cluster_secrets,
+    copy_locations,
+)
+from wdrip.store.keys.master_key import require_key
+from wdrip.store.keys.package_hashes import sign_existing_packages
+from wdrip.store.keys.secrets_lock import lock_secrets
+from wdrip.store.keys.signed_bucket import digest_document, find_document_cluster
+from wdrip.store.keys.signing_mark import add_mark, find_mark
+
+_log = getLogger(__name__)
+
+
+def predates_signatures(provider: Provider, bucket: Bucket, cluster: str) -> bool:
+    """True if the cluster's secrets, or else those of one of its backups, do not require signatures yet."""
+    with suppress(InvalidInput):
+        return find_mark(bucket, cluster, load_key(provider)) is False
+    return False
+
+
+def enforce_signatures(provider: Provider, bucket: Bucket, cluster: str, open_bucket: OpenBucket) -> None:
+    """Sign the bucket's packages and the cluster's documents as they are, and accept no unsigned ones later.
+
+    It does nothing unless the cluster predates signatures, and it can be repeated after a failure.
+    bucket: a `SignedBucket`, like those that `open_bucket` returns.
+    """
+    if not predates_signatures(provider, bucket, cluster):
+        return
+    keys = require_key(provider, bucket)
+    with lock_secrets(bucket, cluster, "sign"):
+        sign_existing_packages(provider, bucket)
+        for name, region in copy_locations(bucket, cluster):
+            try:
+                second = open_bucket(name, region)
+                if predates_signatures(provider, second, cluster):
+                    _sign_and_mark(second, cluster, keys)
+            except (ForbiddenError, NotFoundError, InvalidInput) as error:
+                _log.warning("the copies of %s in bucket %s cannot be signed: %s", cluster, name, error)
+        _sign_and_mark(bucket, cluster, keys)
+        for secrets in cluster_secrets(bucket, cluster):
+            add_mark(secrets, keys)
+    _log.info("signed the record and the backups of %s; unsigned ones are ignored from now on", cluster)
+
+
+def write_signed_list(bucket: Bucket, cluster: str, fingerprint: str) -> None:
+    """Replace the cluster's lists by one with the documents that are authentic now.
+
+    bucket: a `SignedBucket` that requires the key. fingerprint: the bucket's active key.
+    """
+    prefix = names.signed_lists_prefix(cluster)
+    listed = [key for key in _list_keys(bucket, cluster) if find_document_cluster(key)]
+    old_lists = [key for key in listed if key.startswith(prefix)]
+    keys = [key for key in listed if key not in old_lists]
+    with ThreadPoolExecutor(PARALLEL_READS) as pool:
+        contents = zip(keys, pool.map(bucket.get, keys), strict=True)
+        documents = {key: digest_document(content) for key, content in contents if content is not None}
+    if not documents:
+        return
+    own_key = f"{prefix}{fingerprint}.json"
+    # In an immutable bucket, the list is that of an earlier attempt, and the older ones cannot be deleted.
+    with suppress(ImmutableError):
+        bucket.put(own_key, SignedList(documents=documents).model_dump_json(indent=2).encode())
+        for key in old_lists:
+            if key != own_key:
+                bucket.delete(key)
+
+
+def _sign_and_mark(bucket: Bucket, cluster: str, keys: MasterKey) -> None:
+    """Write the list, and mark the backups' secrets: any of them could later pass for the cluster's own."""
+    write_signed_list(bucket, cluster, keys.id)
+    with ThreadPoolExecutor(PARALLEL_READS) as pool:
+        list(pool.map(partial(add_mark, keys=keys), backup_secrets(bucket, cluster)))
+
+
+def _list_keys(bucket: Bucket, cluster: str) -> Iterator[str]:
+    yield from (names.cluster_key(cluster), names.stored_objects_key(cluster), names.memory_key(cluster))
+    for prefix in (names.backup_folder(cluster), timeline_prefix(cluster)):
+        yield from (info.key for info in bucket.list(prefix))

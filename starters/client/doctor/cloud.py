@@ -22,6 +22,7 @@ from wdrip.models.change_state.findings import Finding
 from wdrip.models.config.backup_policy import BackupPolicy, CopyTarget
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.provider import Provider
+from wdrip.planning.change.differences import with_safe_defaults
 from wdrip.planning.create import availability
 from wdrip.security.encryption import lacks_keys
 from wdrip.store.keys.index import key_reminders
@@ -135,8 +136,8 @@ def check_policy(provider: Provider, clients: Clients, cluster: ClusterConfig | 
 
 def check_dry_run(candidate: Candidate) -> Finding:
     """Dry-run the first master's launch, in the vSwitch and security group of a machine in the zone."""
-    config, iaas = candidate.config, candidate.config.iaas
-    offers = candidate.clients.offers(candidate.provider.key)
+    config = with_safe_defaults(candidate.config, None, is_new=True)
+    iaas, offers = config.iaas, candidate.clients.offers(candidate.provider.key)
     network = offers.find_network(iaas.zoneid, iaas.vpc.vswitches[iaas.zoneid] if iaas.vpc else None)
     tags = {names.TAG_CLUSTER: config.clusterid, names.TAG_ROLE: names.ROLE_MASTER}
     resolved = config.model_copy(update={"iaas": iaas.model_copy(update={"image": candidate.image_id})})

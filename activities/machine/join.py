@@ -15,6 +15,7 @@ from wdrip.models.api.node_pool import NodePoolSpec
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.workload import REGION, ZONE
 from wdrip.nodes import operations
+from wdrip.nodes.eviction import complete_kubelet_flags
 from wdrip.nodes.kubeadm import JoinInput, NodeIdentity, join_config
 from wdrip.nodes.launcher import NodeOperation
 from wdrip.nodes.operations import check_pod
@@ -105,11 +106,14 @@ class NodeJoiner:
 
 def _identity(node: NodeTask, pool: str = "", spec: NodePoolSpec | None = None) -> NodeIdentity:
     """Return the name, labels and taints with which the machine registers its Node."""
+    record, flags = node.record, spec.kubelet_arguments if spec else {}
     return NodeIdentity(
         name=node.machine.node_name,
         ip=node.machine.private_ip,
         provider_id=names.provider_id(node.record.region, node.machine.instance_id),
-        kubelet_arguments=spec.kubelet_arguments if spec else {},
+        kubelet_arguments=complete_kubelet_flags(
+            flags, record.config.kubernetes.kubelet, record.kubernetes_version
+        ),
         labels={
             **({**spec.labels, names.TAG_NODE_POOL: pool} if spec else {}),
             REGION: node.record.region,

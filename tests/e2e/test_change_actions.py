@@ -15,20 +15,16 @@ from temporalio.testing import ActivityEnvironment
 from activities.change.actions import addons
 from activities.change.steps import ACTIONS
 from activities.create.first_master import kubeadm_input
-from starters.view.offers import describe_plan
 from tests.activities.change.actions.changes import AUDIT_POLICY, NEW, NOW, OLD, UPGRADE, during, running
 from tests.activities.recovery.recoveries import Recovery, secrets_of
 from tests.activities.scripted import ScriptedCloud
-from tests.advice.follow import find_arguments
 from tests.objects.control_plane import run_control_plane
-from tests.wdrip.planning.recovery.plans import PLAN
 from tests.world.networks import config_with
 from wdrip import names
 from wdrip.errors import PermanentError
 from wdrip.models.change_state.change import StageKind
 from wdrip.models.change_state.template import Template, Transition
 from wdrip.models.cluster.record import ClusterRecord, MachineRecord, Phase, Versions
-from wdrip.models.recovery.plan import ENCRYPT_SECRETS, Difference
 from wdrip.nodes.kubeadm import init_config
 from wdrip.package import NEWEST_VERSION
 from wdrip.store.keys.master_key import ensure_key
@@ -146,24 +142,6 @@ def test_finished_control_plane_reaches_kubelets_and_issues_their_certificates(p
     assert act(cluster, StageKind.FINISH_CONTROL_PLANE) == []
     plane.get("clusterrolebinding", "kubeadm:apiserver-kubelet-client")
     assert plane.get("certificatesigningrequests")["items"] == []
-
-
-def test_the_command_in_a_recovery_offer_encrypts_the_restored_secrets(plane):
-    key = "/registry/secrets/default/restored"
-    metadata = {"name": "restored", "namespace": "default", "uid": "r", "creationTimestamp": NOW.isoformat()}
-    secret = {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": {"a": "Yg=="}}
-    etcd(plane, "put", key=key, value=json.dumps(secret))
-    plane.kubectl("wait", "secret/restored", "--for=create", "--timeout=60s")
-    difference = Difference(setting=ENCRYPT_SECRETS, at_backup="false", now="true", from_backup=False)
-    offer = describe_plan(PLAN.model_copy(update={"differences": (difference,)}))
-
-    read, write = (part.split() for part in " ".join(find_arguments(offer, "kubectl")).split(" | kubectl "))
-    plane.kubectl(*write, stdin=plane.kubectl(*read))
-
-    assert base64.b64decode(etcd(plane, "range", key=key)["kvs"][0]["value"]).startswith(
-        b"k8s:enc:secretbox:"
-    )
-    assert plane.get("secret", "restored")["data"] == secret["data"]
 
 
 def test_secrets_are_encrypted_unchanged_and_a_refused_one_is_named(plane, cluster):

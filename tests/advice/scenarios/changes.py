@@ -4,6 +4,7 @@ _CHANGE = "tests/starters/test_change_advice.py::test_"
 _ROLLOUT = "tests/starters/test_rollout.py::test_"
 _PREFLIGHT = "tests/activities/change/preflight/test_preflight_checks.py::test_"
 _OVERLOAD = "tests/world/adversarial/test_overloads.py::test_"
+_SAFE = "tests/starters/test_safe_defaults.py::test_"
 _CASCADE = "tests/starters/test_cascade.py::test_"
 
 _STOP = _CHANGE + "a_change_is_stopped_and_leaves_the_cluster_as_it_was"
@@ -34,8 +35,16 @@ SCENARIOS: dict[tuple[str, str], tuple[int, list[str]]] = {
         ["tests/starters/test_advice.py::test_the_recovery_of_an_alert_is_approved"],
     ),
     ("starters/apply.py", "wdrip apply"): (
-        3,
-        [_CHANGE + "a_file_is_applied_as_the_usage_error_advises", _STOP],
+        4,
+        [
+            _CHANGE + "a_file_is_applied_as_the_usage_error_advises",
+            _STOP,
+            _SAFE + "the_option_needs_only_a_name",
+        ],
+    ),
+    ("starters/view/status.py", "wdrip apply"): (
+        1,
+        [_SAFE + "the_command_in_the_status_adds_what_the_cluster_lacks"],
     ),
     ("starters/client/settings.py", "wdrip resume"): (
         1,

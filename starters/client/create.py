@@ -25,6 +25,7 @@ from wdrip.security.encryption import encrypt_object
 from wdrip.security.key_file import LOSS, is_missing
 from wdrip.store.keys.master_key import ensure_key, require_key, resolve_key_index
 from wdrip.store.keys.package_hashes import package_hash, read_trusted
+from wdrip.store.public_access import require_private, require_private_copies
 from wdrip.store.second_copies import require_second_bucket
 
 
@@ -36,6 +37,8 @@ def check_config(provider: Provider, cluster: ClusterConfig) -> None:
     bucket = open_bucket(provider)
     candidate = Candidate(cluster, provider, CommandClients(os.environ))
     checks: tuple[Callable[[], object], ...] = (
+        lambda: require_private(bucket, provider.region),
+        lambda: require_private_copies(provider, cluster.backup),
         lambda: _check_key(provider, bucket),
         *(partial(check.run, candidate) for check in CREATE_CHECKS if check.in_command),
         lambda: require_second_bucket(provider, cluster.backup),

@@ -1,7 +1,7 @@
 """Runs the checks of `wdrip doctor` in order, and reports their findings."""
 
 import asyncio
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from functools import partial
@@ -84,7 +84,6 @@ def run_checks(
     config: WdripConfig,
     cluster: ClusterConfig | None,
     omitted: Collection[str] = (),
-    file_warnings: Sequence[str] = (),
 ) -> Report:
     """Check the current context, and whether it could create `cluster`. Call it outside an event loop.
 
@@ -94,7 +93,7 @@ def run_checks(
     report = Report(omitted)
     bucket = open_bucket(provider)
     context = f"context {config.current_context}, region {provider.region}"
-    report.run("config", lambda: Finding.passed(context, [*config.warnings(), *file_warnings]))
+    report.run("config", lambda: Finding.passed(context, config.warnings()))
     report.run("credentials", partial(cloud.check_credentials, provider, clients))
     report.run("permissions", partial(cloud.check_permissions, provider, clients), needs="credentials")
     report.run("policy", partial(cloud.check_policy, provider, clients, cluster), needs="credentials")

@@ -3,7 +3,7 @@
 import oss2
 import pytest
 
-from starters import bootstrap
+from starters import bootstrap, create
 from tests.policies import policy_for, previous_policy
 from tests.starters.doctor.test_doctor import validate
 from wdrip.clients.credentials.policy import least_policy
@@ -39,6 +39,13 @@ def test_create_is_refused_until_public_access_is_blocked(account, opening, suff
         validate(file)
     public.put_bucket_public_access_block(True)
     assert not any("public" in note for note in validate(file).notes)
+
+
+def test_create_writes_nothing_to_a_public_bucket(account, capsys):
+    public = make_public(account, account.name)
+    assert create.main(["--config", account.file()]) == 2
+    assert "bucketName: anyone on the internet may read" in capsys.readouterr().err
+    assert public.list_objects_v2().object_list == []
 
 
 def test_bootstrap_writes_nothing_to_a_bucket_with_a_public_policy(account, capsys):

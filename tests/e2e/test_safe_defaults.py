@@ -70,7 +70,6 @@ def test_a_cluster_of_0_6_0_loses_its_token_and_gets_the_rest_by_one_command(own
     with old.worker() as old_build:
         old.wdrip("rollout", "promote", "--build-id", old_build)
         cluster = create(stack, old, file)
-        cluster.kubectl("patch", "nodepool", POOL, "--type", "merge", "--patch", '{"spec": {"strategy": {}}}')
         old.scale_pool(cluster.kubeconfig, 1)
         assert request_with_token(cluster, config.token) != UNAUTHORIZED
 

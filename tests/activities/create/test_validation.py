@@ -113,12 +113,13 @@ def test_example_files_are_accepted_and_version_differences_are_noted(
         ("v3.4.3", "v3.4.23"),
         ("docker 19.03.5", "containerd 1.6.20"),
     ]
-    *differences, dns = found.notes
+    *differences, dns, policies = found.notes
     for note, (requested, actual) in zip(differences, versions, strict=True):
         assert f"{requested} was requested" in note
         assert f"{actual} runs" in note
     assert "no CoreDNS" in dns
-    assert all("kubernetes-v1.20.2-linux-amd64" in note for note in found.notes)
+    assert all("kubernetes-v1.20.2-linux-amd64" in note for note in (*differences, dns))
+    assert "NetworkPolicies: that needs Kubernetes 1.34" in policies
 
 
 def test_an_unknown_region_of_the_provider_names_the_field(cloud: MemoryCloud, run: Run) -> None:

@@ -8,7 +8,6 @@ value for a key that the file leaves out, and `wdrip apply --safe-defaults` turn
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
-from wdrip.models.base.version import minor
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.disk import ZONES_WITHOUT_ENCRYPTION
 from wdrip.models.package import PackageEntry
@@ -55,7 +54,7 @@ SAFE_DEFAULTS = (
         "addons.networkPolicy",
         "enforced NetworkPolicies",
         lambda config: config.addons.network_policy,
-        is_needless=lambda config: not config.network.is_ours or minor(config.kubernetes.version) < (1, 34),
+        is_needless=lambda config: not config.network.is_ours,
         find_obstacle=explain_no_policies,
     ),
     SafeDefault(

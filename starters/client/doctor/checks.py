@@ -189,6 +189,8 @@ def _check_api_access(config: ClusterConfig) -> Finding:
 def _check_metadata(config: ClusterConfig) -> Finding:
     if config.iaas.metadata_tokens == "required":
         return Finding.passed("the metadata service needs a token")
+    if config.network.is_ours and config.network.block_metadata is not False:
+        return Finding.passed("only pods in the host's network reach the metadata service")
     warning = "set `iaas.metadataTokens: required`, unless the OS image is too old to use tokens"
     return Finding.passed("the metadata service answers requests from pods even without a token", [warning])
 

@@ -67,13 +67,17 @@ def test_a_new_account_passes_and_nothing_is_made(account):
 
 def test_the_open_port_and_metadata_without_tokens_are_warnings(account):
     account.prepare()
-    checks = account.check("--config", account.file(), fails=[])
+    assert account.check("--config", account.file(), fails=[])["metadata"]["status"] == "Passed"
+    unsafe = {"network": {"blockMetadata": False}, "kubernetes": {"reserveResources": False}}
+    checks = account.check("--config", account.file(**unsafe), fails=[])
     assert statuses(checks, "Warning") == ["key", "package", "api-access", "metadata", "reservation"]
     assert {"policy", "template", "zone", "stock", "fit", "quota"} <= set(statuses(checks, "Passed"))
     assert checks["price"]["message"].startswith("1.300 CNY an hour for the new cluster")
     assert "spot-quota" not in checks
     for sources, status in ((["203.0.113.0/24"], "Passed"), (["0.0.0.0/0"], "Warning")):
-        file = account.file(iaas={"metadataTokens": "required"}, apiEndpoint={"allowedSources": sources})
+        file = account.file(
+            iaas={"metadataTokens": "required"}, apiEndpoint={"allowedSources": sources}, **unsafe
+        )
         checks = account.check("--config", file, fails=[])
         assert (checks["api-access"]["status"], checks["metadata"]["status"]) == (status, "Passed")
 

@@ -263,6 +263,7 @@ async def test_compose_certificate_warns_before_it_expires_and_has_no_plain_fall
     folder = generate_certificates(tmp_path, days=100)
     (warning,) = compose_warnings(tmp_path / "config", {})
     assert "deploy/compose-env.sh" in warning
+    assert warning in config(tmp_path).warnings()
     async with server() as address:
         move_server(folder, address)
         message = await _connection_error(tmp_path, {"address": address})

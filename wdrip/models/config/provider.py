@@ -21,6 +21,7 @@ from wdrip.models.base.files.source import Source
 from wdrip.models.base.files.typed import DUPLICATE
 from wdrip.models.base.parsing import Document, Mistake, field_error, read_with_mistakes, reject_mistakes
 from wdrip.models.config import spellings
+from wdrip.models.config.compose_tls import compose_warnings
 from wdrip.models.config.credentials import ENV_TOKEN, Credentials
 from wdrip.models.config.notifications import Notifications
 
@@ -203,7 +204,10 @@ class Temporal(Document):
     api_key: Annotated[SecretStr | None, Ascii(), OverriddenBy(("TEMPORAL_API_KEY", *_TEMPORAL_PROFILE))] = (
         Field(default=None, alias="apiKey", description="Implies TLS; $TEMPORAL_API_KEY overrides it.")
     )
-    tls: Tls | None = Field(default=None, description="Leave it out for a server without TLS.")
+    tls: Tls | None = Field(
+        default=None,
+        description="Leave it out for the compose deployment, or for a server without TLS on this host.",
+    )
 
 
 class ConfigFile(Document):
@@ -354,7 +358,9 @@ class WdripConfig:
 
     def warnings(self) -> list[str]:
         """Return a line for each provider that a mistake makes unusable. Commands report it on first use."""
-        return [f"provider {key} is not used: {why}" for key, why in self.find_unusable_providers().items()]
+        return [
+            f"provider {key} is not used: {why}" for key, why in self.find_unusable_providers().items()
+        ] + compose_warnings(self.path, self.environment)
 
     def require_as_usable_as(self, previous: "WdripConfig") -> None:
         """Raise InvalidInput if an edit has broken the `temporal` section or a previously usable provider."""

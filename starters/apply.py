@@ -46,18 +46,19 @@ def command(name: str | None, config_file: Path | None, safe_defaults: bool, **f
         raise InvalidInput("--config", "is missing", remedy)
     if config_file is None:
         return _stop(name, options)
-    from starters.client.cluster_file import read_cluster_config
+    from starters.client.cluster_file import read_changed_manifests, read_cluster_config
     from wdrip.models.change.plan import ChangeRequest
 
     config = read_cluster_config(config_file)
     if name not in (None, config.clusterid):
         problem = f"the file is for cluster {config.clusterid}, not for {name}"
         raise InvalidInput("clusterid", problem, f"start from `wdrip get {name} -o config`")
+    manifests = read_changed_manifests(config, config_file.parent)
     options.require_usable()
     from starters.shared.change import change_cluster
 
     return asyncio.run(
-        change_cluster(config.clusterid, ChangeRequest(config=config.without_token()), options)
+        change_cluster(config.clusterid, ChangeRequest(config=config.without_token()), options, manifests)
     )
 
 

@@ -6,6 +6,7 @@ from dataclasses import asdict
 from temporalio import activity
 
 from activities.api.session import cluster_api
+from activities.change.actions.manifests import plan_manifests
 from activities.change.local_data import with_local_data
 from activities.change.preflight.run import check_rollback, run_preflight
 from activities.create.validation import require_size
@@ -68,7 +69,7 @@ class ChangePlanning(ActivityGroup):
         if request.back or request.finalize:
             plan = plan_rollback_or_finalize(clients, record, request)
         else:
-            plan = _plan_forward(clients, record, request, machines)
+            plan = plan_manifests(clients, record, request, _plan_forward(clients, record, request, machines))
         objects = read_stored_objects(clients, record)
         plan = with_machines(plan, record, machines, memory, objects)
         plan = with_local_data(clients, record, plan, machines, memory, objects)

@@ -7,6 +7,7 @@ from activities.change.actions.addons import update_addons
 from activities.change.actions.control_plane import finish_control_plane, write_config
 from activities.change.actions.credentials import publish_credentials
 from activities.change.actions.machines import configure_machines, load_images, update_cluster_stack
+from activities.change.actions.manifests import update_manifests
 from activities.change.actions.proxy_mode import remove_proxy_copy, take_proxy_turn
 from activities.change.actions.secrets import rewrite_secrets
 from activities.runtime.step_activity import StepCall, run_attempt, step_activity
@@ -26,6 +27,7 @@ ACTIONS: Mapping[StageKind, Callable[[Clients, ClusterRecord], list[str]]] = Map
         StageKind.WRITE_CONFIG: write_config,
         StageKind.FINISH_CONTROL_PLANE: finish_control_plane,
         StageKind.UPDATE_ADDONS: update_addons,
+        StageKind.APPLY_MANIFESTS: update_manifests,
         StageKind.REWRITE_SECRETS: rewrite_secrets,
         StageKind.PUBLISH_CREDENTIALS: publish_credentials,
     }

@@ -35,7 +35,7 @@ def read_cluster_file(path: Path) -> ClusterFile:
     config, mistakes, policy_mistakes = _read_config(path)
     reject_mistakes((*mistakes, *policy_mistakes))
     require_no_workers(config)
-    files = {f"addons.manifests[{number}]": name for number, name in enumerate(config.addons.manifests)}
+    files = _list_files(config)
     return ClusterFile(config, _pack(files, path.parent) if files else None)
 
 
@@ -51,6 +51,21 @@ def read_cluster_config(path: Path) -> ClusterConfig:
 
         reject_new_mistakes(config, mistakes, policy_mistakes)
     return config
+
+
+def read_changed_manifests(config: ClusterConfig, folder: Path) -> bytes | None:
+    """Return the packed manifests for `wdrip apply`. Raises InvalidInput.
+
+    None if no file exists, as beside the output of `wdrip get -o config`.
+    """
+    files = _list_files(config)
+    if not any(exists(_find_file(field, name, folder)) for field, name in files.items()):
+        return None
+    return _pack(files, folder) or pack_manifests([])
+
+
+def _list_files(config: ClusterConfig) -> dict[str, str]:
+    return {f"addons.manifests[{number}]": name for number, name in enumerate(config.addons.manifests)}
 
 
 def _read_config(path: Path) -> tuple[ClusterConfig, tuple[Mistake, ...], tuple[Mistake, ...]]:
@@ -101,11 +116,15 @@ def _read_standard_input() -> Source:
 
 
 def _read_referenced_file(field: str, name: str, folder: Path, limits: Limits) -> Source:
+    return _read(_find_file(field, name, folder), field, limits)
+
+
+def _find_file(field: str, name: str, folder: Path) -> Path:
     path = folder / name
     if not exists(path):
         # A path that was typed on Windows has backslashes.
         path = expand_path(field, name.replace("\\", "/"), folder, os.environ)
-    return _read(path, field, limits)
+    return path
 
 
 def _read(path: Path, field: str, limits: Limits) -> Source:

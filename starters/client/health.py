@@ -156,6 +156,8 @@ def _find_problems(
         waits = [action for action in memory.actions_needed if action.reason != Reason.STALLED]
         problems += [describe_wait(action.message, of_step=False) for action in waits]
         problems += [f"{stall.message}; {stall.detail}" for stall in list_stalls(memory)]
+    if record.manifests_failure:
+        problems.append(record.manifests_failure)
     problems += _find_etcd_problems(memory, record.name)
     if any(report.ends <= now for report in memory.certificates.values()):
         problems.append(f"certificates have expired: {describe_expiry(memory.certificates, now, record)}")

@@ -3,8 +3,8 @@
 import asyncio
 import getpass
 import sys
-from collections.abc import Mapping
-from contextlib import suppress
+from collections.abc import Callable, Mapping
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from typing import Self
 
@@ -74,9 +74,31 @@ class _Target:
         return request.model_copy(update={**dict(self.ref), **fields, "requested_by": getpass.getuser()})
 
 
-async def change_cluster(name: str, request: ChangeRequest, options: ChangeOptions) -> int:
+async def change_cluster(
+    name: str, request: ChangeRequest, options: ChangeOptions, manifests: bytes | None = None
+) -> int:
     """Show the plan and, unless `--plan` is set, confirm and apply it. Return the exit code."""
     target = await _Target.find(name, from_file=request.config is not None)
+    upload = EncryptedUpload(target.provider, manifests)
+    with ExitStack() as cleanup:
+        if upload.reference:
+            # The worker needs them for the plan already.
+            await asyncio.to_thread(upload.upload)
+            cleanup.callback(_discard, upload)
+        request = request.model_copy(update={"manifests_reference": upload.reference})
+        return await _change(target, request, options, keep_manifests=cleanup.pop_all)
+
+
+def _discard(upload: EncryptedUpload) -> None:
+    # A failed cleanup must not hide the command's result. Backup retention deletes what is left.
+    with suppress(WdripError):
+        upload.delete()
+
+
+async def _change(
+    target: _Target, request: ChangeRequest, options: ChangeOptions, keep_manifests: Callable[[], object]
+) -> int:
+    name = target.record.name
     request = target.complete_request(request, options)
     request, setups = await asyncio.to_thread(_separate_setups, target, request)
     plan, price = await _plan_with_price(target, request)
@@ -96,6 +118,9 @@ async def change_cluster(name: str, request: ChangeRequest, options: ChangeOptio
         if not (options.yes or confirm_loss(question, losses)):
             log("nothing was changed")
             return DONE
+        if plan.manifests is not None:
+            # Before the request, which may be accepted even if its answer is lost. The stage deletes them.
+            keep_manifests()
         await _begin(target, request, plan, setups)
     if plan.stages:
         log(f"watch the change with command:  [ wdrip watch --name {name} ]")
@@ -222,6 +247,7 @@ async def _follow(target: _Target, plan: ChangePlan, output: str) -> int:
         printed_notes=target.record.notes,
         change=True,
         rotation=is_rotation,
+        manifests=plan.manifests is not None,
     )
     for report in await read_rehearsals(target.client, name, target.record.uid, rehearsal_count):
         if report not in old_reports:

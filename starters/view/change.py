@@ -36,7 +36,7 @@ def format_plan(plan: ChangePlan, output: str, price: HourlyPrice | None = None)
     """Return the plan as text, or as data if `output` is `json` or `yaml`."""
     if output not in TABLES:
         # Omit the configurations and packages, which are internal.
-        content = plan.model_dump(mode="json", exclude={"config", "template", "stages"})
+        content = plan.model_dump(mode="json", exclude={"config", "template", "manifests", "stages"})
         content["stages"] = [
             stage.model_dump(mode="json", include={"kind", "title"}) for stage in plan.stages
         ]

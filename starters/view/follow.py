@@ -15,7 +15,7 @@ from temporalio.service import RPCError
 from starters.client.cluster import query_progress, query_record, require_same_cluster
 from starters.client.management import describe_unmanaged, is_open, needs_workflow
 from starters.client.session import current_up_command
-from starters.client.temporal import retry_call, translate_rpc_errors
+from starters.client.temporal import retry_call, retry_read, translate_rpc_errors
 from starters.runtime.advice import add_context
 from starters.runtime.logging import log
 from starters.runtime.run import DONE, FAILED, print_error
@@ -76,6 +76,7 @@ async def follow(
     change: bool = False,
     scale: bool = False,
     rotation: bool = False,
+    manifests: bool = False,
 ) -> int:
     """Show progress until nothing is left to do. Return exit code 0, or 1 with the reason on stderr.
 
@@ -86,6 +87,7 @@ async def follow(
     change: this command has just requested a change, whose outcome counts even if it has already ended.
     scale: this command has just requested scaling, so steps that have already ended are not shown.
     rotation: the change is a rotation, which succeeds although it skips paused worker nodes that are down.
+    manifests: the change applies manifests, so it fails if one is rejected.
 
     Raises InvalidInput if Temporal has no such cluster, or another one of that name. Raises PermanentError
     after ten minutes without an answer, or if the workflow ends and leaves the cluster unmanaged.
@@ -133,6 +135,12 @@ async def follow(
         log(f"warning: {progress.waiting_for}")
         return DONE
     code = _report_outcome(cluster, progress, operation)
+    if (operation == "create" or manifests) and code == DONE:
+        with translate_rpc_errors(cluster):
+            record = await retry_read(lambda: query_record(client, cluster))
+        if record.manifests_failure:
+            print_error(record.manifests_failure)
+            return FAILED
     if operation == "recover" and code == DONE:
         # Print the notes last, so that the user notices a webhook that blocks the cluster.
         await _log_notes(client, cluster, printed_notes, since=RECOVERED_FROM)
@@ -268,7 +276,7 @@ async def _query_state(client: Client, cluster: str) -> tuple[WorkflowExecutionS
 
 
 async def _log_notes(client: Client, cluster: str, printed_notes: Sequence[str], since: str = "") -> None:
-    """Log the cluster's notes that were not printed yet, e.g. about manifests that were not applied.
+    """Log the cluster's notes that were not printed yet.
 
     since: skip the notes before the last one that starts with this text.
     """

@@ -6,12 +6,14 @@ from pathlib import Path
 
 import pytest
 
-from activities.create.objects import _apply_all
+from activities.create.manifests import apply_changed, read_inventory
 from activities.observation.tainted_nodes import with_tainted_nodes
 from tests.localcloud.running import wait_until
 from tests.objects.control_plane import run_control_plane
 from wdrip.clients.kubernetes.objects.nodes import node_state
+from wdrip.models.change_state.manifests import Inventory
 from wdrip.models.config.manifests import read_manifests
+from wdrip.planning.change.manifests import index_objects, select_changed
 from wdrip.security.bundle import SecretsBundle
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
@@ -34,8 +36,39 @@ def plane(tmp_path_factory):
     manifests = [found for file, text in texts.items() for found in read_manifests("manifests", file, text)]
     with run_control_plane(tmp_path_factory.mktemp("plane"), SecretsBundle.new("")) as running:
         with running.open_api() as api:
-            assert _apply_all(api, manifests) == []
+            assert apply_changed(api, index_objects(manifests), Inventory()) == []
         yield running
+
+
+def test_only_changed_manifests_are_applied_and_a_rejected_one_is_named_until_it_is_mended(plane) -> None:
+    def apply(**objects: tuple[str, dict]) -> list[str]:
+        text = "\n---\n".join(
+            json.dumps({"apiVersion": "v1", "kind": kind, "metadata": {"name": name}, **fields})
+            for name, (kind, fields) in objects.items()
+        )
+        with plane.open_api() as api:
+            listed = index_objects(read_manifests("manifests", "own.yaml", text))
+            failures = apply_changed(api, listed, read_inventory(api))
+            assert len(select_changed(listed, read_inventory(api))) == len(failures)
+        return failures
+
+    def config_map(**data: str) -> tuple[str, dict]:
+        return "ConfigMap", {"data": data}
+
+    same = config_map(a="1")
+    bad_map, bad_secret = config_map(**{"no spaces": ""}), ("Secret", {"data": {"key": "hunter2!"}})
+    failures = apply(same=same, edited=config_map(a="1", b="1"), dropped=same, map=bad_map, secret=bad_secret)
+    assert [line.split(": ")[1] for line in failures] == ["ConfigMap map", "Secret secret"]
+    assert "no spaces" in failures[0]
+    assert "hunter2" not in failures[1]
+
+    plane.kubectl("patch", "configmap", "same", "-p", '{"data": {"a": "by a user"}}')
+    secret = ("Secret", {"stringData": {"key": "hunter2"}})
+    assert apply(same=same, edited=config_map(a="2"), map=same, secret=secret) == []
+    data = {item["metadata"]["name"]: item["data"] for item in plane.get("configmaps")["items"]}
+    expected = {"same": {"a": "by a user"}, "edited": {"a": "2"}, "dropped": {"a": "1"}, "map": {"a": "1"}}
+    assert {name: data[name] for name in expected} == expected
+    assert plane.get("secret", "secret")["data"] == {"key": "aHVudGVyMg=="}
 
 
 def test_the_controller_manager_gets_a_pod_on_each_master_and_needs_no_file_of_it(plane) -> None:

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from starters import apply, cli, get, protect, scale, upgrade
+from starters import apply, cli, get, protect, scale, status, upgrade
 from tests.starters.changes import MODERN, Output, cluster, publish
 from tests.starters.conftest import TOKEN, User
 from tests.starters.errors import assert_invalid, error_line
@@ -32,7 +32,7 @@ def file(user: User, name: str, edits: dict[str, Any] | None = None) -> str:
 def test_only_a_yes_changes_the_cluster_and_its_printed_file_then_changes_nothing(
     user: User, cluster: str, capsys: Output, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    path = file(user, cluster, {"backup.keep": 9, "addons.manifests": ["gone.yaml"]})
+    path = file(user, cluster, {"backup.keep": 9})
     assert apply.main(["-f", path, "--plan"]) == 0
     shown = " ".join(capsys.readouterr().out.split())
     assert "backup.keep 4 9 a setting" in shown
@@ -53,6 +53,27 @@ def test_only_a_yes_changes_the_cluster_and_its_printed_file_then_changes_nothin
     Path(path).write_text(printed, encoding="utf-8")
     assert apply.main([cluster, "-f", path]) == 0
     assert capsys.readouterr().out == f"{cluster}: Nothing to change\n"
+
+
+def test_a_rejected_manifest_fails_the_command_and_the_status_until_it_is_mended(
+    user: User, cluster: str, capsys: Output, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    path = file(user, cluster, {"addons.manifests": ["web.yaml"]})
+    (user.home / "web.yaml").write_text("{apiVersion: v1, kind: Pod, metadata: {name: web}}")
+    uploads = list(user.bucket.list("wdrip/transit/"))
+    assert apply.main(["-f", path, "--plan"]) == 0
+    assert "addons.manifests[Pod web]" in capsys.readouterr().out
+    assert list(user.bucket.list("wdrip/transit/")) == uploads
+
+    for rejected in (["web.yaml: Pod web: invalid"], []):
+        monkeypatch.setattr(user.world, "rejected_manifests", rejected)
+        assert apply.main(["-f", path, "--yes"]) == len(rejected)
+        assert ("web.yaml: Pod web: invalid" in capsys.readouterr().err) == bool(rejected)
+        assert user.bucket.get(user.world.uploaded_manifests), "only the stage may delete them"
+        publish(user, cluster)
+        status.main([cluster, "-o", "json"])
+        reasons = json.loads(capsys.readouterr().out)["reasons"]
+        assert any("Pod web" in reason for reason in reasons) == bool(rejected)
 
 
 def test_a_yes_to_a_plan_whose_digest_has_changed_is_refused(

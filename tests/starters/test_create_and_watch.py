@@ -109,14 +109,22 @@ def test_create_sends_the_files_beside_the_configuration_and_wait_follows_to_the
     assert "create done, Running" in log
     assert user.config.stat().st_mode & 0o777 == 0o600, "a configuration that others can read becomes private"
     assert record.config.kubernetes.audit_policy.rules[0].level == "Metadata"
-    assert "note: addons.manifests: " in log
     assert log.count("note: a note") == 1, "a note of the acceptance is not repeated at the end"
-    (note,) = (note for note in record.notes if "addons.manifests" in note)
-    reference = note.split(": ")[1]
+    reference = user.world.uploaded_manifests
     encrypted = user.bucket.get(reference)
     assert b"very-secret" not in encrypted, "manifests reach the worker encrypted"
     manifests = unpack_manifests(decrypt_object(encrypted, load_key(user.provider), reference))
     assert [item.description for item in manifests] == ["ccm.yaml: Secret ccm"]
+
+
+def test_a_rejected_manifest_fails_the_create_but_the_cluster_stays(
+    user: User, name: str, capsys: Output, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(user.world, "rejected_manifests", ["ccm.yaml: Pod ccm: invalid"])
+    (user.home / "ccm.yaml").write_text("{apiVersion: v1, kind: Pod, metadata: {name: ccm}}")
+    assert create.main(["--config", user.cluster_file(name, _with_manifests), "--wait"]) == 1
+    assert "ccm.yaml: Pod ccm: invalid" in error_line(capsys)
+    assert user.world.index[name].phase == "Running"
 
 
 def test_manifests_that_do_not_parse_are_bad_input_and_leave_nothing(

@@ -115,10 +115,11 @@ def with_manifests(stage: Stage, request: CreateRequest) -> CreateRequest:
     return request.model_copy(update={"manifests_reference": reference})
 
 
-async def test_manifests_are_applied_after_the_optional_add_ons_and_rejections_are_noted(
+async def test_manifests_are_applied_after_the_optional_add_ons_and_rejections_are_recorded(
     stage: Stage,
 ) -> None:
     request = with_manifests(stage, with_metrics_server(stage.request(), "vxlan"))
+    stage.world.rejected_manifests = ["web.yaml: Pod web: invalid"]
     stage.world.fail("apply_addons", Fault.HANGS)
     await stage.create(request)
     await stage.until_called("schedule_backups")
@@ -130,7 +131,7 @@ async def test_manifests_are_applied_after_the_optional_add_ons_and_rejections_a
     assert stage.world.addons == {stage.name: [METRICS_SERVER.package]}
     record = stage.world.index[stage.name]
     assert (record.software, record.addon_packages) == (PACKAGE, [METRICS_SERVER.package])
-    assert f"addons.manifests: {request.manifests_reference}: a note" in record.notes
+    assert "web.yaml: Pod web: invalid" in record.manifests_failure
     assert stage.world.transit == set()
 
 

@@ -309,7 +309,8 @@ class SimulatedActivities(RecoveryActivities):
     @activity.defn(no_thread_cancel_exception=True)
     def apply_manifests(self, task: ManifestsTask) -> list[str]:
         with self._world.call("apply_manifests"):
-            return [f"addons.manifests: {task.reference}: a note"]
+            self._world.uploaded_manifests = task.reference
+            return self._world.rejected_manifests
 
     @activity.defn(no_thread_cancel_exception=True)
     def create_default_objects(self, record: ClusterRecord) -> None:

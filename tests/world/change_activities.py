@@ -9,10 +9,13 @@ from tests.world.stocked import PACKAGE
 from tests.world.world import World
 from wdrip.models.backup.index import BackupIndex
 from wdrip.models.change.plan import ChangePlan, PlanTask
+from wdrip.models.change_state.manifests import Inventory
+from wdrip.models.config.manifests import Manifest
 from wdrip.models.package import PackageEntry
 from wdrip.models.reconcile.memory import Memory
 from wdrip.package.versions import companions
 from wdrip.planning.change.machines import PlannedRollouts
+from wdrip.planning.change.manifests import with_manifests
 from wdrip.planning.change.plan import plan_request, require_well_formed, with_plan_digest
 from wdrip.planning.change.rollback import plan_finalize, plan_rollback
 from wdrip.planning.change.rotation import plan_rotation
@@ -27,6 +30,9 @@ def package_of(version: str) -> PackageEntry:
 
 
 OLD, NEW = package_of("1.36.8"), package_of("1.37.3")
+_MANIFEST = Manifest(
+    file="web.yaml", content={"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "web"}}
+)
 
 
 def change_activities(world: World) -> list[Callable[[PlanTask], object]]:
@@ -45,6 +51,8 @@ def change_activities(world: World) -> list[Callable[[PlanTask], object]]:
             plan = plan_finalize(record, seen.machines)
         else:
             plan = plan_request(record, task.request, [OLD, NEW], "exact")
+            if reference := task.request.manifests_reference:
+                plan = with_manifests(plan, record, [_MANIFEST], Inventory(), reference)
         rollouts = PlannedRollouts.of(record, plan.stages, plan.template)
         masters = [machine for machine in seen.machines if rollouts.replaces(machine, None, Memory())]
         plan = plan.model_copy(update={"local_data": list_world_losses(world, masters)})

@@ -9,6 +9,7 @@ from temporalio import activity
 from activities.tasks import StepResult, StepTask
 from tests.world.effects import Effects, attempts_of
 from tests.world.world import World
+from wdrip.models.change_state.change import StageKind
 from workflows.cluster.steps import STEP_SPECS
 
 
@@ -30,7 +31,12 @@ def _activity(world: World, name: str) -> Callable[[StepTask], StepResult]:
             effects = Effects(cluster, kept=kept, record=partial(world.index.get, task.cluster.name))
             failures = effects.of(task.act, task.attempt_id)
             _bill(world, task.cluster.uid, before)
-        return StepResult(attempts=attempts_of(task.act, failures, started, cluster.now()))
+        attempts = attempts_of(task.act, failures, started, cluster.now())
+        record = world.index.get(task.cluster.name)
+        if name == "run_stage" and record and record.stage_kind is StageKind.APPLY_MANIFESTS:
+            world.uploaded_manifests = record.change.stage.manifests_reference
+            attempts = (attempts[0].model_copy(update={"detail": "; ".join(world.rejected_manifests)}),)
+        return StepResult(attempts=attempts)
 
     carry_out.__name__ = name
     return activity.defn(name=name, no_thread_cancel_exception=True)(carry_out)

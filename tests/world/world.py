@@ -92,6 +92,10 @@ class World:
     """Clusters that have the default MasterSet and NodePool."""
     addons: dict[str, list[str]] = field(default_factory=dict)
     """The packages of the optional add-ons that were applied, by cluster."""
+    rejected_manifests: list[str] = field(default_factory=list)
+    """What applying manifests reports."""
+    uploaded_manifests: str = ""
+    """Bucket key of the manifests that were applied last."""
     cluster: SimulatedCluster = field(default_factory=SimulatedCluster)
     schedules: dict[str, BackupPolicy] = field(default_factory=dict)
     """Clusters whose backups are taken on schedule, by the policy that was asked for."""

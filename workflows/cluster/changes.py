@@ -216,6 +216,13 @@ def complete_step(cluster: ManagedCluster, step: Act, note: str = "") -> None:
         # A stop that belongs to no stage, such as a roll forward, is an operation of its own.
         cluster.log_operation(step.step.value, "the cluster", step.reason, workflow.now())
     record = apply_step(cluster.record, step, workflow.now())
+    has_advanced = record.change != cluster.record.change and step.step is StepKind.RUN_STAGE
+    if has_advanced and cluster.record.stage_kind is StageKind.APPLY_MANIFESTS and record.manifests:
+        # The note of this stage names the rejected objects.
+        record = record.model_copy(
+            update={"manifests": record.manifests.model_copy(update={"failure": note})}
+        )
+        note = ""
     notes = [*record.notes, f"{step.reason}: {note}"] if note else record.notes
     store(cluster, record.model_copy(update={"notes": notes}))
 
@@ -348,6 +355,8 @@ def _apply_plan(cluster: ManagedCluster, approved: ChangePlan, request: ChangeRe
     ignores_nodes = PreflightCheck.NODES in request.ignored_checks
     cluster.log_operation("apply", approved.summary, describe_requester(by), workflow.now(), by=by)
     record = cluster.record
+    if approved.manifests is not None:
+        record = record.model_copy(update={"manifests": approved.manifests})
     if approved.config is not None:
         record = record.model_copy(update={"config": approved.config})
         # Make the check of the backups due, which applies a new policy to their schedule.

@@ -71,7 +71,7 @@ MANIFESTS = _step(
     "Apply the manifests of your add-ons",
     "the API server to accept every object",
     5,
-    "the create continues, and the cluster's notes list what was not applied",
+    "the cluster stays, and the command and the status name what was not applied",
 )
 OBJECTS = _step("objects", "Define MasterSet and NodePool", "the API server to establish both CRDs", 5)
 SCHEDULE = _step("backups", "Schedule the backups", "Temporal to accept the schedule", 5)

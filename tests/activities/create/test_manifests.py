@@ -1,4 +1,4 @@
-"""The user's manifests are applied once, in an order that works, and rejected objects are named."""
+"""The user's manifests are applied in an order that works, and rejected objects are named."""
 
 from typing import Any
 
@@ -16,6 +16,7 @@ from wdrip.security.bundle import SecretsBundle
 from wdrip.security.encryption import encrypt_object, load_key
 
 REFERENCE = "wdrip/transit/m.sealed"
+INVENTORY = ("Secret", "wdrip-manifests")
 
 
 def manifest(kind: str, name: str) -> Manifest:
@@ -43,8 +44,8 @@ def test_all_that_is_accepted_is_applied_and_the_rest_named(
     cloud: MemoryCloud, run: Run, task: ManifestsTask
 ) -> None:
     notes = run(Manifests(cloud.clients()).apply_manifests, task)
-    assert cloud.api.objects == [("CustomResourceDefinition", "customs"), ("Custom", "one")]
-    assert notes == ["addons.manifests: addon.yaml: Pod bad: it is invalid"]
+    assert cloud.api.objects == [("CustomResourceDefinition", "customs"), ("Custom", "one"), INVENTORY]
+    assert notes == ["addon.yaml: Pod bad: it is invalid"]
 
 
 def test_objects_of_the_request_need_no_upload(cloud: MemoryCloud, run: Run, task: ManifestsTask) -> None:
@@ -52,23 +53,23 @@ def test_objects_of_the_request_need_no_upload(cloud: MemoryCloud, run: Run, tas
     objects = [manifest("ConfigMap", "one").content, manifest("Pod", "bad").content]
     inline = ManifestsTask(record=task.record, reference="", objects=objects)
     notes = run(Manifests(cloud.clients()).apply_manifests, inline)
-    assert cloud.api.objects == [("ConfigMap", "one")]
-    assert notes == ["addons.manifests: the request: Pod bad: it is invalid"]
+    assert cloud.api.objects == [("ConfigMap", "one"), INVENTORY]
+    assert notes == ["the request: Pod bad: it is invalid"]
 
 
 def test_manifests_use_their_own_field_manager(cloud: MemoryCloud, run: Run, task: ManifestsTask) -> None:
     run(Manifests(cloud.clients()).apply_manifests, task)
-    assert cloud.api.managers == {"wdrip-manifests"}
+    assert cloud.api.managers == {"wdrip-manifests", "wdrip"}
 
 
 def test_object_with_an_unknown_kind_is_reported_after_the_timeout(
     cloud: MemoryCloud, run: Run, task: ManifestsTask, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("activities.create.objects.MAX_STALL_SECONDS", 0.0)
+    monkeypatch.setattr("activities.create.manifests.MAX_STALL_SECONDS", 0.0)
     key = load_key(cloud.provider("alibaba.test"))
     cloud.oss.objects[REFERENCE] = encrypt_object(pack_manifests([manifest("Custom", "one")]), key, REFERENCE)
     notes = run(Manifests(cloud.clients()).apply_manifests, task)
-    assert notes == ["addons.manifests: addon.yaml: Custom one: no kind Custom"]
+    assert notes == ["addon.yaml: Custom one: no kind Custom"]
 
 
 def test_manifests_that_are_gone_end_the_create(cloud: MemoryCloud, run: Run, task: ManifestsTask) -> None:

@@ -45,6 +45,7 @@ _SYSTEM_OBJECTS = {
     "configmaps": f"/api/v1/namespaces/{SYSTEM}/configmaps",
     "daemonsets": f"/apis/apps/v1/namespaces/{SYSTEM}/daemonsets",
     "deployments": f"/apis/apps/v1/namespaces/{SYSTEM}/deployments",
+    "secrets": f"/api/v1/namespaces/{SYSTEM}/secrets",
 }
 _SYSTEM_LEASES = f"/apis/coordination.k8s.io/v1/namespaces/{SYSTEM}/leases"
 _SYSTEM_PODS = f"/api/v1/namespaces/{SYSTEM}/pods"
@@ -331,7 +332,7 @@ class ClusterApi(ApiTransport):
         return [row["Name"] for row in rows]
 
     def system_object(self, plural: str, name: str) -> Json | None:
-        """Read a DaemonSet, Deployment or ConfigMap of kube-system; None if it does not exist."""
+        """Read a DaemonSet, Deployment, ConfigMap or Secret of kube-system; None if it does not exist."""
         return self._read(f"{_SYSTEM_OBJECTS[plural]}/{name}", f"read {plural} {name}")
 
     def change_system_object(self, plural: str, found: Json, changes: Json) -> None:

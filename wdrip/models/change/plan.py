@@ -11,6 +11,7 @@ from wdrip.models.base.stored import StoredEnum
 from wdrip.models.base.text import Text
 from wdrip.models.change_state.change import ChangeStage
 from wdrip.models.change_state.findings import PreflightFinding
+from wdrip.models.change_state.manifests import ManifestsState
 from wdrip.models.change_state.rotation import RotationAction
 from wdrip.models.change_state.template import Template
 from wdrip.models.cluster.local_data import LocalData
@@ -41,6 +42,8 @@ class ChangeRequest(ClusterRef):
     """Bucket key of the encrypted content of the new revisions in `nodeSetup`."""
     safe_defaults: bool = False
     """Turn on the protections that a new cluster has by default, and that this one lacks."""
+    manifests_reference: str | None = None
+    """Bucket key of the encrypted objects of `addons.manifests`."""
     kubernetes: Annotated[str, Field(max_length=MAX_VERSION_LENGTH)] = ""
     """The desired version of Kubernetes. etcd and the container runtime follow its package."""
     back: bool = False
@@ -119,6 +122,8 @@ class ChangePlan(BaseModel):
     """Stored as soon as the plan is accepted: the present configuration, with the differences that need no
     stage. None if there are none."""
     template: Template | None = None
+    """Written to the record as soon as the plan is accepted."""
+    manifests: ManifestsState | None = None
     """Written to the record as soon as the plan is accepted."""
     stages: list[ChangeStage] = []
     finalize: bool = False

@@ -33,6 +33,8 @@ class StageKind(StoredEnum):
     FINISH_CONTROL_PLANE = "FinishControlPlane"
     """Do the cluster-wide steps of `kubeadm upgrade apply`."""
     UPDATE_ADDONS = "UpdateAddons"
+    APPLY_MANIFESTS = "ApplyManifests"
+    """Apply the objects of `addons.manifests` that have changed."""
     REWRITE_SECRETS = "RewriteSecrets"
     ROLL_POOLS = "RollPools"
     """Replace the outdated worker nodes."""
@@ -61,6 +63,8 @@ class ChangeStage(Stored):
     replaces machines. So healing never launches a machine that the cluster is not prepared for."""
     package: PackageEntry | None = None
     """The package to rehearse with, or to load images from."""
+    manifests_reference: str = ""
+    """Bucket key of the encrypted manifests to apply."""
     finished: datetime | None = None
     trust: Trust | None = None
     """Written to the record's rotation when the stage begins."""

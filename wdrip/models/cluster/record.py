@@ -9,6 +9,7 @@ from wdrip import names
 from wdrip.models.base.stored import STORAGE_FORMAT, Stored, StoredEnum
 from wdrip.models.base.text import Text
 from wdrip.models.change_state.change import Change, StageKind
+from wdrip.models.change_state.manifests import ManifestsState
 from wdrip.models.change_state.proxy_switch import ProxySwitch
 from wdrip.models.change_state.rotation import Rotation
 from wdrip.models.change_state.template import Template, Transition, UntaggedSpecs
@@ -171,6 +172,8 @@ class ClusterRecord(Stored):
     """None until the first change of `network.mode`."""
     rotation: Rotation | None = None
     """None until the CAs and keys are rotated for the first time."""
+    manifests: ManifestsState | None = None
+    """None until manifests are applied, and in a cluster of wdrip 0.6.0 or earlier."""
     format: int = STORAGE_FORMAT
 
     _migrate = model_validator(mode="before")(migrate_record)
@@ -180,6 +183,11 @@ class ClusterRecord(Stored):
         """The kind of the running stage; None unless a change runs."""
         stage = self.change.stage if self.change else None
         return stage.kind if stage else None
+
+    @property
+    def manifests_failure(self) -> str:
+        """Which of the user's manifests are not applied, with the remedy; empty if all are."""
+        return self.manifests.describe_failure(self.name) if self.manifests else ""
 
     @property
     def switched_proxy_mode(self) -> str:

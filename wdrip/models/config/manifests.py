@@ -44,8 +44,8 @@ class Addons(StoredDocument):
     )
     manifests: Annotated[list[str], Verbatim()] = Field(
         default_factory=list,
-        description="Files with manifests, relative to this one. They are applied once, when the "
-        "cluster is created; later changes in the cluster are not reverted.",
+        description="Files with manifests, relative to this one. A create applies their objects, "
+        "and `wdrip apply` those that have changed in the files. Nothing is deleted.",
     )
 
 

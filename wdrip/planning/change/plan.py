@@ -200,10 +200,6 @@ def _list_notes(desired: ClusterConfig, differences: Sequence[Difference]) -> li
     notes = list(list_proxy_notes(differences))
     if {"iaas.encryptDisks", "iaas.disk.type", "iaas.zones"} & set(fields):
         notes += describe_plain_disks(desired)
-    if "addons.manifests" in fields:
-        notes.append(
-            "addons.manifests is applied only when the cluster is created; apply those files with kubectl"
-        )
     if "iaas.workerCount" in fields:
         notes.append("iaas.workerCount adds no machines; set a NodePool's desiredCapacity")
     if desired.token() is not None:

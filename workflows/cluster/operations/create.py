@@ -17,6 +17,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.store.index import Index
     from activities.tasks import MachineTask, ManifestsTask, NodeTask, SecretsTask, TransitObject
     from wdrip.failures import CREATE_CANCELLED, CREATE_FAILED
+    from wdrip.models.change_state.manifests import ManifestsState
     from wdrip.models.cluster.record import ClusterRecord, Endpoints, InfrastructureOutputs, Phase
     from wdrip.models.cluster.reference import NAMESPACE_HINT, is_other_context
     from wdrip.models.cluster.requests import Accepted, CreateRequest, describe_ignored, find_bad_manifest
@@ -254,13 +255,15 @@ class CreateOperation(LongOperation[CreateRequest, Accepted]):
             else:
                 await run_activity(Addons.apply_addons, record, summary, step.deadline)
         # The user's manifests come last, because they may change the optional add-ons.
-        if (reference := self._request.manifests_reference) is not None:
-            task = ManifestsTask(record=self.cluster.record, reference=reference)
-            self.cluster.add_notes(*await self.tracker.run(steps.MANIFESTS, Manifests.apply_manifests, task))
+        reference, objects = self._request.manifests_reference or "", self._request.manifests
+        failures = []
+        if reference or objects:
+            task = ManifestsTask(record=self.cluster.record, reference=reference, objects=objects)
+            failures = await self.tracker.run(steps.MANIFESTS, Manifests.apply_manifests, task)
+        if reference or objects or self.cluster.record.config.addons.manifests:
+            self.cluster.update_record(manifests=ManifestsState(failure="; ".join(failures)))
+        if reference:
             await _delete_temporary_object(self._request, reference)
-        elif objects := self._request.manifests:
-            task = ManifestsTask(record=self.cluster.record, reference="", objects=objects)
-            self.cluster.add_notes(*await self.tracker.run(steps.MANIFESTS, Manifests.apply_manifests, task))
 
     async def _abandon(self, failure: str) -> None:
         """Mark the create as failed, and delete the request's temporary objects."""

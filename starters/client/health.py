@@ -156,7 +156,7 @@ def _find_problems(
         waits = [action for action in memory.actions_needed if action.reason != Reason.STALLED]
         problems += [describe_wait(action.message, of_step=False) for action in waits]
         problems += [f"{stall.message}; {stall.detail}" for stall in list_stalls(memory)]
-    if record.manifests_failure:
+    if phase is Phase.RUNNING and record.manifests_failure:
         problems.append(record.manifests_failure)
     problems += _find_etcd_problems(memory, record.name)
     if any(report.ends <= now for report in memory.certificates.values()):

@@ -40,6 +40,7 @@ from wdrip.models.cluster.rotation_advice import describe_interruption, describe
 from wdrip.models.config.provider import Provider
 from wdrip.models.recovery.plan import RecoverRequest
 from wdrip.planning.change.price import HourlyPrice
+from wdrip.store.public_access import require_private_copies
 from wdrip.store.second_copies import require_second_bucket
 
 
@@ -100,6 +101,7 @@ async def _change(
 ) -> int:
     name = target.record.name
     request = target.complete_request(request, options)
+    await asyncio.to_thread(_check_second_bucket, target, request)
     request, setups = await asyncio.to_thread(_separate_setups, target, request)
     plan, price = await _plan_with_price(target, request)
     print(format_plan(plan, options.output, price), flush=True)
@@ -199,6 +201,15 @@ def _estimate_price(target: _Target, plan: ChangePlan) -> HourlyPrice:
     from starters.client.price import estimate_cluster
 
     return estimate_cluster(CommandClients(target.environment), target.provider.key, target.record, plan)
+
+
+def _check_second_bucket(target: _Target, request: ChangeRequest) -> None:
+    """Raise InvalidInput if the request names a new bucket for second copies, and that bucket is public."""
+    if request.config is not None:
+        for note in require_private_copies(
+            target.provider, request.config.backup, target.record.config.backup
+        ):
+            log(f"note: {note}")
 
 
 def _separate_setups(target: _Target, request: ChangeRequest) -> tuple[ChangeRequest, EncryptedUpload]:

@@ -12,6 +12,7 @@ from tests.starters.errors import error_line
 from tests.wdrip.models.files.samples import source
 from tests.wdrip.planning.change.clusters import edit
 from wdrip import names
+from wdrip.clients.oss import Bucket, BucketSettings
 from wdrip.models.base.parsing import read_with_mistakes
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.security.encryption import encrypt_object
@@ -63,3 +64,12 @@ def test_new_mistake_is_rejected(run, capsys):
     }.items():
         assert run(edits) == 2
         assert error_line(capsys).startswith(f"wdrip: {field}: ")
+
+
+def test_cluster_in_a_public_bucket_is_changed_but_gets_no_public_second_bucket(run, capsys, monkeypatch):
+    monkeypatch.setattr(Bucket, "settings", lambda _bucket: BucketSettings("public-read"))
+    monkeypatch.setattr(Bucket, "has_public_policy", lambda _bucket: False)
+    monkeypatch.setattr(Bucket, "blocks_public_access", lambda _bucket: False)
+    assert run({"backup.copyTo.bucket": "wdrip-copies"}) == 2
+    assert error_line(capsys).startswith("wdrip: backup.copyTo.bucket: anyone on the internet may read")
+    assert run({"deletionProtection": True}) == 0

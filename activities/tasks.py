@@ -62,7 +62,7 @@ class SecretsTask(BaseModel):
 
     record: ClusterRecord
     token_reference: str | None
-    """Bucket key of the encrypted kubeadm token. If None, a token is generated."""
+    """See `CreateRequest.token_reference`."""
     setup_reference: str | None = None
     """Bucket key of the encrypted content of the new revisions in `nodeSetup`."""
 

@@ -90,7 +90,7 @@ async def create_cluster(
     keep_on_failure: bool,
     wait: bool,
 ) -> int:
-    """Upload the encrypted token and manifests, request the create, and return the exit code."""
+    """Upload the encrypted manifests and set-ups, request the create, and return the exit code."""
     from starters.client.cluster import request_create
     from starters.client.create import EncryptedUpload, announce_key, check_config
     from starters.client.node_setup import separate_setups
@@ -102,21 +102,18 @@ async def create_cluster(
     client = await connect_with_worker(config)
     await asyncio.to_thread(lambda: check_config(provider, cluster))
     warnings = _warn_of_proxy_mode(cluster)
-    plain_token = cluster.token()
-    token = EncryptedUpload(provider, plain_token.encode() if plain_token else None)
     addons = EncryptedUpload(provider, manifests)
     config_without_secrets, setups = separate_setups(provider, cluster.without_token())
     request = CreateRequest(
         config=config_without_secrets,
         **dict(cluster_context(provider)),
-        token_reference=token.reference,
         manifests_reference=addons.reference,
         setup_reference=setups.reference,
         keep_on_failure=keep_on_failure,
         requested_by=getpass.getuser(),
     )
     try:
-        for part in (token, addons, setups):
+        for part in (addons, setups):
             await asyncio.to_thread(part.upload)
         await asyncio.to_thread(announce_key, provider)
         accepted = await request_create(client, request)
@@ -126,7 +123,7 @@ async def create_cluster(
     except BaseException:
         # Report why the request was rejected, even if the cleanup fails too.
         with suppress(WdripError):
-            for part in (token, addons, setups):
+            for part in (addons, setups):
                 await asyncio.to_thread(part.delete)
         raise
     for note in accepted.notes:

@@ -1,4 +1,4 @@
-"""`wdrip token new`: the secret with which machines join a cluster."""
+"""`wdrip token new`: a value for `kubernetes.kubeadmToken`, which wdrip accepts and ignores."""
 
 import sys
 
@@ -10,7 +10,7 @@ from wdrip.security.access import new_token
 
 @click.group(name="token")
 def command() -> None:
-    """Generate the token with which machines join a cluster."""
+    """Generate a value for `kubernetes.kubeadmToken`, which wdrip accepts and ignores."""
 
 
 @command.command(name="new", short_help="print a new token")

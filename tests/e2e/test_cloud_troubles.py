@@ -116,12 +116,14 @@ def test_lost_replies_make_no_duplicates_and_do_not_confuse_a_create_with_anothe
     assert_retried_without_duplicates([{"effect": "lost_reply"}], stage, name, capsys)
 
 
-def test_a_token_whose_arrival_is_unknown_does_not_stay_in_transit(
+def test_manifests_whose_arrival_is_unknown_do_not_stay_in_transit(
     stage: InProcessStack, name: str, capsys: Output
 ) -> None:
     stage.cloud.admin.add_fault("oss", "PutObject", "lost_reply", match={"key": names.TRANSIT_PREFIX})
+    (stage.home / "own.yaml").write_text("apiVersion: v1\nkind: Namespace\nmetadata: {name: own}\n")
+    file = stage.cluster_file(name, lambda document: document.update(addons={"manifests": ["own.yaml"]}))
 
-    assert create.main(["--config", stage.cluster_file(name)]) == 1
+    assert create.main(["--config", file]) == 1
 
     assert "connection closed" in capsys.readouterr().err
     stage.assert_nothing_of(name)

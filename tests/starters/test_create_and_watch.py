@@ -154,29 +154,29 @@ async def _history(address: str, name: str) -> str:
     return "".join(str(event) for event in history.events)
 
 
-def test_token_is_only_stored_encrypted_in_the_bucket(user: User, name: str, capsys: Output) -> None:
-    before = set(_transit(user))
+def test_the_files_token_never_leaves_the_command(user: User, name: str, capsys: Output) -> None:
+    before = _transit(user)
     user.world.fail("issue_secrets", Fault.HANGS)
 
     assert create.main(["--config", user.cluster_file(name)]) == 0
 
-    (reference,) = set(_transit(user)) - before
-    assert TOKEN.encode() not in (user.bucket.get(reference) or b"")
+    assert _transit(user) == before
     history = asyncio.run(_history(user.temporal_address, name))
-    assert reference in history
+    assert "ecs.c6.xlarge" in history
     assert TOKEN not in history
     assert TOKEN not in capsys.readouterr().err
 
 
-def test_existing_cluster_is_rejected_and_the_uploaded_token_deleted(
+def test_existing_cluster_is_rejected_and_the_uploaded_manifests_deleted(
     user: User, name: str, capsys: Output
 ) -> None:
     user.start_cluster(name)
-    # Only the workflow knows the name, so the token is uploaded before the request is rejected.
+    # Only the workflow knows the name, so the manifests are uploaded before the request is rejected.
     user.bucket.delete(names.cluster_key(name))
+    (user.home / "ccm.yaml").write_text("{apiVersion: v1, kind: Namespace, metadata: {name: ccm}}")
     before = _transit(user)
 
-    assert create.main(["--config", user.cluster_file(name)]) == 2
+    assert create.main(["--config", user.cluster_file(name, _with_manifests)]) == 2
 
     assert_invalid(error_line(capsys), "clusterid", f"{name} already exists; ")
     assert _transit(user) == before

@@ -203,7 +203,7 @@ def _check_reservation(config: ClusterConfig) -> Finding:
         exception = f", except {own}, which `kubernetes.kubelet` reserves" if own else ""
         return Finding.passed(f"resources are reserved for the system by each machine's size{exception}")
     unreserved = {"cpu": "memory", "memory": "CPU"}.get(own, "CPU and memory")
-    warning = "remove `kubernetes.reserveResources: false`, which lowers what pods can request"
+    warning = "remove `kubernetes.reserveResources: false`; pods can then request less"
     return Finding.passed(f"pods can take all the {unreserved} of a machine", [warning])
 
 

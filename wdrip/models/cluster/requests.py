@@ -32,7 +32,7 @@ class CreateRequest(ClusterContext):
     """A provider key, e.g. `alibaba.dev`. The worker's configuration must give it the same region and
     bucket."""
     token_reference: str | None = None
-    """Bucket key of the encrypted kubeadm token. If None, the worker generates a token."""
+    """Bucket key of the kubeadm token that wdrip 0.6.0 uploaded. It is deleted unread."""
     manifests_reference: str | None = None
     """Bucket key of the user's encrypted manifests."""
     manifests: list[dict[str, Any]] = Field(default_factory=list)
@@ -125,10 +125,7 @@ def _find_missing_field(content: Mapping[str, Any]) -> str:
 def describe_ignored(request: CreateRequest) -> Iterator[str]:
     """Yield a note for each key of the configuration that only `wdrip create` can act on."""
     if request.config.token() is not None:
-        yield (
-            "kubernetes.kubeadmToken is not used, because it is readable in the workflow's history; leave it "
-            "out, and the worker generates a token"
-        )
+        yield "kubernetes.kubeadmToken is not used, because machines join without a token; leave it out"
     if request.config.addons.manifests and not request.manifests_reference:
         yield (
             "the files of addons.manifests are not applied, because only `wdrip create` can read them; send "

@@ -31,7 +31,7 @@ class Kubernetes(StoredDocument):
         alias="kubeadmToken",
         exclude=True,
         repr=False,
-        description="Bootstrap token (`wdrip token new`); generated when missing.",
+        description="Accepted for compatibility; has no effect, because machines join without a token.",
     )
     api_server: Component = Field(
         default_factory=Component, alias="apiServer", description="kube-apiserver on every master."

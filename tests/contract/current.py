@@ -18,6 +18,8 @@ from wdrip.models.backup.last_recovery import LastRecovery
 from wdrip.models.backup.recorder import RecorderState
 from wdrip.models.backup.requests import BackupClaim, BackupRequest
 from wdrip.models.backup.timeline import DeltaManifest
+from wdrip.models.base.files.source import Source
+from wdrip.models.base.parsing import read_with_mistakes
 from wdrip.models.cluster.owner import Owner
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.cluster import ClusterConfig
@@ -84,8 +86,12 @@ status_cell = _status_cell
 
 
 def read_config_files(access, cluster):
-    """Return the models of `~/.wdrip/config` and config.yaml, read as the commands read them."""
-    return WdripConfig.load({"WDRIP_CONFIG": str(access)}).file, ClusterConfig.from_yaml(cluster.read_text())
+    """Return the models of `~/.wdrip/config` and config.yaml, read as `wdrip apply` reads them.
+
+    That command accepts a mistake in a value that the cluster already has.
+    """
+    config, _ = read_with_mistakes(ClusterConfig, Source.of_text(cluster.read_text(), "configuration file"))
+    return WdripConfig.load({"WDRIP_CONFIG": str(access)}).file, config
 
 
 def configure_access(config, cloud, temporal_address, key_file):

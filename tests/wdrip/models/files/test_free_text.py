@@ -3,6 +3,7 @@
 from textwrap import indent
 
 import pytest
+import yaml
 
 from tests.wdrip.models.files.samples import CLUSTER, cluster, mistakes_of, refusal
 from wdrip.models.config.cluster import ClusterConfig
@@ -65,6 +66,29 @@ def test_misread_command_is_rejected(written, read, cause):
 def test_misread_file_is_rejected(text, cause):
     (error,) = mistakes_of(ClusterConfig, text)
     assert cause in error and "Zq9x" not in error
+
+
+LONG = "yum install --assumeyes " + " ".join(f"package-{number}" for number in range(20))
+
+
+@pytest.mark.parametrize("dumper", [yaml.SafeDumper, yaml.CSafeDumper])
+@pytest.mark.parametrize(
+    "options", [{}, {"indent": 4, "allow_unicode": True, "explicit_start": True}, {"line_break": "\r\n"}]
+)
+def test_long_values_that_a_yaml_library_has_wrapped_are_read_as_they_were(dumper, options):
+    commands = [LONG, f"echo 'a: b'; {LONG}", f"{LONG}\nsync\n", f"echo 完成; {LONG}", f"echo a\tb; {LONG}"]
+    setup = {"postKubeadmCommands": commands, "files": [{"path": "/etc/agent", "content": LONG}]}
+    text = yaml.dump(yaml.safe_load(CLUSTER) | {"nodeSetup": {"all": setup}}, Dumper=dumper, **options)
+    assert LONG not in text
+    read = cluster(text).node_setup.all
+    assert [one.get_secret_value() for one in read.post_kubeadm_commands] == commands
+    assert read.files[0].content.get_secret_value() == LONG
+
+
+def test_line_that_a_person_adds_to_a_generated_file_is_still_rejected():
+    text = yaml.safe_dump(yaml.safe_load(command("touch a"))).replace("touch a", "touch a\n      sync")
+    (error,) = mistakes_of(ClusterConfig, text)
+    assert "YAML joins" in error
 
 
 def test_ordinary_scripts_and_files_are_accepted():

@@ -1,6 +1,11 @@
 """Finds mistakes in a script or a file's content. No message quotes the text."""
 
 import re
+from collections.abc import Callable
+from contextlib import suppress
+from itertools import product
+
+import yaml
 
 from wdrip.models.base.files.characters import OR_TAG, Cause, find_typing_error, hide_secret
 from wdrip.models.base.files.shapes import FreeText
@@ -23,12 +28,36 @@ _SHELL_LITERAL = re.compile(
 """The parts of a script that may have any character: escapes, quoted text, comments and here-documents."""
 
 
-def find_free_text_mistake(node: Node, source: str, kind: FreeText) -> Cause | None:
-    """Return the most likely mistake in a scalar. `source` is the text of the whole YAML file."""
+def is_written_by_program(source: str) -> bool:
+    """True if the file is exactly what a YAML library writes, which wraps long values after 80 columns.
+
+    A library would lay a person's file out differently, and would put its short joined lines into one.
+    """
+    text = source.replace("\r\n", "\n").strip()
+    with suppress(yaml.YAMLError):
+        events = list(yaml.parse(text + "\n", yaml.CSafeLoader))
+        return any(
+            yaml.emit(events, Dumper=dumper, indent=indent, allow_unicode=unicode).strip() == text
+            for dumper, indent, unicode in product((yaml.CSafeDumper, yaml.SafeDumper), (2, 4), (True, False))
+        )
+    return False
+
+
+def find_free_text_mistake(
+    node: Node, source: str, kind: FreeText, is_generated: Callable[[], bool]
+) -> Cause | None:
+    """Return the most likely mistake in a scalar.
+
+    source: the text of the whole YAML file.
+    is_generated: returns `is_written_by_program` of that text, which is slow.
+    """
     written, is_script = _ANCHOR_AND_TAG.sub("", source[node.start : node.end]), kind.is_script
     if written.startswith(">") and _is_folded_by_mistake(node, written, is_script=is_script):
         return _JOINED, "write `|` in place of `>`, or `!!str >` if this is intended"
-    if cause := _find_joined_lines(written, is_script=is_script) or _find_lost_text(node, source, kind):
+    joined = _find_joined_lines(written, is_script=is_script)
+    if joined and not is_generated():
+        return joined
+    if cause := _find_lost_text(node, source, kind):
         return cause
     if _CLOUD_INIT_VARIABLE.search(node.text):
         problem = "has a cloud-init template variable (`{{ … }}`), which wdrip does not expand"

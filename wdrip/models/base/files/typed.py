@@ -5,6 +5,7 @@ import re
 from collections.abc import Collection
 from dataclasses import dataclass, field, replace
 from datetime import date, datetime
+from functools import cached_property
 from pathlib import PurePath
 from types import NoneType
 from typing import Any
@@ -15,7 +16,7 @@ from pydantic_core import PydanticCustomError
 from wdrip.errors import InvalidInput
 from wdrip.models.base.files import characters
 from wdrip.models.base.files.characters import OR_QUOTE, OR_TAG, find_lookalike
-from wdrip.models.base.files.free_text import find_free_text_mistake
+from wdrip.models.base.files.free_text import find_free_text_mistake, is_written_by_program
 from wdrip.models.base.files.kubectl import decode_binary
 from wdrip.models.base.files.shapes import (
     Ascii,
@@ -148,7 +149,13 @@ class TypedReader:
         if node.tag == f"{TAG_PREFIX}str":
             return characters.find_non_ascii(node.text) if shape.marker(Ascii) else None
         cause, free_text = _check_text(node, shape, verbatim), shape.marker(FreeText)
-        return cause or (find_free_text_mistake(node, self.text, free_text) if free_text else None)
+        if cause or free_text is None:
+            return cause
+        return find_free_text_mistake(node, self.text, free_text, lambda: self._is_generated)
+
+    @cached_property
+    def _is_generated(self) -> bool:
+        return is_written_by_program(self.text)
 
     def _find_unquoted_secret(self, node: Node) -> characters.Cause | None:
         """Detect an unquoted password that begins with `&` or `#`, which YAML does not read as a value."""

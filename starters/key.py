@@ -198,6 +198,7 @@ def verify(file: str) -> int:
     from wdrip.security.key_file import is_missing
     from wdrip.store.keys.encrypted_objects import verify_keys
     from wdrip.store.keys.master_key import require_active_key, resolve_key_index
+    from wdrip.store.keys.signed_lists import list_unverifiable
     from wdrip.store.second_copies import second_bucket
 
     _, provider, bucket = _open_bucket()
@@ -213,6 +214,7 @@ def verify(file: str) -> int:
     result = verify_keys(keys, bucket, partial(second_bucket, provider))
     missing = [fingerprint for fingerprint in index.required if fingerprint not in keys.ids]
     failures = result.undecrypted or [f"{source} lacks key {name}; export the key again" for name in missing]
+    failures = failures or list(list_unverifiable(keys, bucket, partial(second_bucket, provider)))
     summary = (
         f"{_count(result.clusters, 'cluster')}, {_count(result.backups, 'backup')} and "
         f"{_count(result.copies, 'second copy', 'second copies')} of bucket {bucket.name}"

@@ -261,7 +261,7 @@ def require_offered(config: ClusterConfig, provider: Provider, ecs: EcsClient) -
 
 
 def _require_unused_name(cluster: str, bucket: Bucket) -> None:
-    if bucket.get(names.cluster_key(cluster)) is not None:
+    if bucket.head(names.cluster_key(cluster)) is not None:
         raise InvalidInput(
             "clusterid",
             f"cluster {cluster} already exists in bucket {bucket.name}",

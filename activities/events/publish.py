@@ -120,7 +120,7 @@ class Events:
         bucket = self._clients.bucket(cluster.provider)
         if not task.erase:
             append_events(bucket, cluster.name, cluster.uid, task.unstored)
-        elif bucket.get(names.cluster_key(cluster.name)) is None:
+        elif bucket.head(names.cluster_key(cluster.name)) is None:
             # Otherwise the name is in use again, and the history is no longer the deleted cluster's alone.
             remove_history(bucket, cluster.name)
 

@@ -121,14 +121,14 @@ def list_cluster_names(bucket: "Bucket") -> list[str]:
 
 def list_records(bucket: "Bucket") -> tuple[list[ClusterRecord], dict[str, str]]:
     """Return the readable index entries, and a map from cluster name to error for the unreadable entries."""
+    from wdrip.store.documents import read_document
+
     records, not_understood = list[ClusterRecord](), dict[str, str]()
     for info in bucket.list(names.CLUSTERS_PREFIX):
-        content = bucket.get(info.key)
-        if content is None:
-            # Deleted between the list and the read.
-            continue
         try:
-            records.append(read_stored(ClusterRecord, content, info.key))
+            # The entry may have been deleted since it was listed.
+            if (content := read_document(bucket, info.key)) is not None:
+                records.append(read_stored(ClusterRecord, content, info.key))
         except NotUnderstoodError as error:
             log(f"warning: {error}")
             name = info.key.removeprefix(names.CLUSTERS_PREFIX).removesuffix(".json")
@@ -137,11 +137,16 @@ def list_records(bucket: "Bucket") -> tuple[list[ClusterRecord], dict[str, str]]
 
 
 def require_record(bucket: "Bucket", cluster: str) -> ClusterRecord:
-    """Return the cluster's index entry; raises InvalidInput when there is none."""
-    record = find_record(bucket, cluster)
-    if record is None:
+    """Return the cluster's index entry. Raises InvalidInput if there is none, and PermanentError if it is not
+    understood or not signed."""
+    from wdrip.store.documents import read_document
+
+    key = names.cluster_key(cluster)
+    log_verbose(f"oss get object from [oss://{bucket.name}/{key}]")
+    content = read_document(bucket, key)
+    if content is None:
         raise no_such_cluster(cluster)
-    return record
+    return read_stored(ClusterRecord, content, key)
 
 
 def no_such_cluster(name: str) -> InvalidInput:

@@ -86,10 +86,13 @@ def test_a_forged_backup_is_refused_and_the_real_newest_state_comes_back(cluster
 
     listed = stack.wdrip("get", "-r", "backup", "-n", NAME)
     assert newest in listed.out
-    assert forged not in listed.out
+    assert all("not-understood" in line for line in listed.out.splitlines() if forged in line)
+    assert f"{forged}/backup.json is not signed" in listed.err
     assert forged in stack.wdrip("recover", "-n", NAME, "--yes", "--backup", forged, fails=2).err
 
     (master,) = cluster.masters()
     cluster.ecs.delete_instance(master.instance_id)
+    # The entry could be that of a real backup, so a recovery would ask for an approval while it exists.
+    bucket.delete(names.backup_entry_key(NAME, forged))
     stack.wdrip("recover", "-n", NAME, "--yes", seconds=JOINED_SECONDS)
     assert "configmap/in-the-newest-backup" in cluster.kubectl("get", "configmap", "-o", "name").split()

@@ -1,9 +1,11 @@
 """Software packages: the content of one (its manifest) and the list of those in the bucket (the index)."""
 
+import re
 from collections.abc import Sequence
-from typing import Any, TypeVar
+from typing import Annotated, Any, TypeVar
 
 from pydantic import (
+    AfterValidator,
     Field,
     SerializerFunctionWrapHandler,
     ValidationError,
@@ -35,18 +37,28 @@ LEAVE_POLICY_PACKAGE = (
 """The remedy if the separate package of network-policy, which wdrip 0.6.0 built, is missing or damaged."""
 
 
+def _require_plain(text: str) -> str:
+    if not re.fullmatch(r"[\w.+:/-]*", text, re.ASCII):
+        raise ValueError("must have only letters, digits and the characters _.+:/-")
+    return text
+
+
+_Plain = Annotated[str, AfterValidator(_require_plain)]
+"""A value of the index that machines get. Only a package's name and hash are signed, so it may be forged."""
+
+
 class PackageVersions(Stored):
     """Upstream versions of the components in a package, without a leading `v`."""
 
-    kubernetes: str
-    etcd: str
-    containerd: str
-    runc: str
-    cni: str
-    coredns: str | None = None
+    kubernetes: _Plain
+    etcd: _Plain
+    containerd: _Plain
+    runc: _Plain
+    cni: _Plain
+    coredns: _Plain | None = None
     """Null when the package has no CoreDNS."""
-    pause: str | None = None
-    crictl: str | None = None
+    pause: _Plain | None = None
+    crictl: _Plain | None = None
 
 
 class PackagedLicence(Stored):
@@ -159,8 +171,8 @@ class PackageEntry(_Entry):
 class AddonEntry(_Entry):
     """One entry of the index: the package of an optional add-on."""
 
-    version: str
-    image: str
+    version: _Plain
+    image: _Plain
 
     @property
     def build_option(self) -> str:

@@ -46,6 +46,11 @@ def remove_signature(content: bytes) -> bytes:
     return content
 
 
+def list_signers(signed: bytes) -> list[str]:
+    """Return the fingerprints of the keys that the document's signature names, without verifying it."""
+    return [signature.partition(b":")[0].decode() for signature in _split(signed)[1]]
+
+
 def _split(signed: bytes) -> tuple[bytes, list[bytes]]:
     """Return exactly what `sign_document` was given, and the signatures that it added."""
     fields, start, rest = signed.rpartition(_START)

@@ -2,7 +2,7 @@
 
 The source of truth is the entry beside each snapshot. The index lists all entries in one object and is
 rewritten whenever one is added or removed, so a lost index can be rebuilt. An entry that this version cannot
-parse is listed by its date, and never counts as missing.
+parse, or that is not signed, is listed by its date, and never counts as missing.
 """
 
 import json
@@ -23,6 +23,7 @@ from wdrip.models.backup.last_recovery import LastRecovery, last_recovery_key
 from wdrip.models.backup.requests import BackupClaim
 from wdrip.models.base.stored import NotUnderstoodError, is_json, read_stored
 from wdrip.planning.backup.schedule import next_date
+from wdrip.store.documents import read_document
 
 _log = getLogger(__name__)
 
@@ -78,18 +79,16 @@ class BackupStore:
         return {info.key: info.size for info in self._list_objects()}
 
     def entry(self, date: str) -> BackupEntry | None:
-        """Return a backup's entry, or None. Raises NotUnderstoodError if it cannot be parsed."""
-        key = names.backup_entry_key(self._cluster, date)
-        content = self._bucket.get(key)
-        if content is None:
-            return self._recall_replaced_entry(date)
+        """Return a backup's entry, or None. Raises NotUnderstoodError if it cannot be parsed or verified."""
+        content = None
         try:
-            return self._parse_entry(date, content)
+            content = read_document(self._bucket, names.backup_entry_key(self._cluster, date))
+            return None if content is None else self._parse_entry(date, content)
         except NotUnderstoodError:
-            if is_json(content):
+            if content is not None and is_json(content):
                 # The entry may be intact, and written by a newer wdrip.
                 raise
-            # The entry is damaged, so use the index's copy of it.
+            # The entry is damaged or forged, so use the index's copy of it.
             index, _ = self._read_index()
             if index is None or (copy := index.find_entry(date)) is None:
                 raise
@@ -269,17 +268,10 @@ class BackupStore:
                 self._bucket.abort_parts(names.backup_key(self._cluster, date), claim.upload_id)
         self._bucket.delete(key)
 
-    def _recall_replaced_entry(self, date: str) -> BackupEntry | None:
-        """Return the index's copy of an entry that exists, but reads as missing because it is not signed."""
-        if self._bucket.head(names.backup_entry_key(self._cluster, date)) is None:
-            return None
-        index, _ = self._read_index()
-        return index.find_entry(date) if index else None
-
     def _is_readable(self, date: str) -> bool:
         """True if the backup's entry can be parsed or does not exist."""
-        content = self._bucket.get(names.backup_entry_key(self._cluster, date))
         with suppress(NotUnderstoodError):
+            content = read_document(self._bucket, names.backup_entry_key(self._cluster, date))
             return content is None or bool(self._parse_entry(date, content))
         return False
 

@@ -14,15 +14,18 @@ from types import SimpleNamespace
 import pytest
 
 from activities.backup.backups import apply_retention
+from activities.create.checklist import _require_unused_name
 from activities.create.secrets import Secrets
 from activities.recovery.offers import read_backup_record
 from activities.store import signing
 from activities.store.index import Index
+from activities.store.packages import read_package_index
 from activities.store.records import read_record
 from activities.store.signing import UNSIGNED_WRITERS, SigningWatch, enforce_for
 from activities.support.clients import ConfiguredClients
 from activities.tasks import SecretsTask
-from starters.client.session import find_record, open_bucket
+from starters import key as key_command
+from starters.client.session import find_record, list_records, open_bucket, require_record
 from tests.starters.key.team import REGION, Team
 from tests.wdrip.backup_entries import entry
 from tests.world.examples import example_config
@@ -33,9 +36,11 @@ from wdrip.errors import InvalidInput, PermanentError, RecordGoneError, Temporar
 from wdrip.models.backup.index import SecondCopy
 from wdrip.models.backup.last_recovery import last_recovery_key
 from wdrip.models.backup.timeline import timeline_prefix
+from wdrip.models.base.stored import NotUnderstoodError
 from wdrip.models.cluster.record import ClusterRecord, Phase, Versions
 from wdrip.models.deployment import Deployment, OpenWorkflow
 from wdrip.models.package import PackageIndex
+from wdrip.planning.recovery.doubts import describe_newer_backup
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.encryption import decrypt_object, generate_key_file
 from wdrip.security.key_file import MasterKey
@@ -71,9 +76,7 @@ class Site:
         return SignedBucket((bucket or self.plain).provider)
 
     def dates(self, name: str = "prod", bucket: Bucket | None = None) -> list[str]:
-        index = BackupStore(self.worker(bucket), name).index()
-        assert not index.not_understood
-        return [backup.date for backup in index.entries]
+        return [backup.date for backup in BackupStore(self.worker(bucket), name).index().entries]
 
     def record(self, name: str = "prod", **changes: object) -> ClusterRecord:
         now, versions = datetime.now(UTC), Versions(kubernetes="1.20.2", etcd="3.4.23", runtime="containerd")
@@ -182,6 +185,42 @@ def test_a_changed_entry_is_replaced_by_its_copy_in_the_index(site, prod):
     site.plain.put(key, site.plain.get(key).replace(original.sha256.encode(), b"e" * 64))
     assert store.entry(SECOND) == original
     assert store.rewrite_index().find_entry(SECOND) == original
+
+
+def test_a_backup_that_cannot_be_verified_does_not_count_as_absent(site, prod):
+    for key in (names.backup_entry_key("prod", SECOND), names.backup_index_key("prod")):
+        site.plain.put(key, site.plain.get(key).replace(b"uid-prod", b"uid-prot"))
+    store = BackupStore(site.worker(), "prod")
+    index = store.index()
+    older = SimpleNamespace(backup=index.find_entry(FIRST), point=None)
+    assert describe_newer_backup(older, index) == f"backup {SECOND} has a newer state, but it cannot be used"
+    # With such a backup, retention keeps all deltas of the recovery window.
+    assert apply_retention(store, prod).not_understood == (SECOND,)
+    # A second copy is written only if its entry is absent.
+    with pytest.raises(NotUnderstoodError, match="is not signed"):
+        store.entry(SECOND)
+
+
+def test_a_record_that_cannot_be_verified_does_not_count_as_absent(site, prod):
+    site.write_record(site.plain, stack_id="forged")
+    bucket = open_bucket(site.team.provider)
+    records, unreadable = list_records(bucket)
+    assert (records, list(unreadable)) == ([], ["prod"])
+    with pytest.raises(NotUnderstoodError, match="is not signed"):
+        require_record(bucket, "prod")
+    with pytest.raises(InvalidInput, match="already exists"):
+        _require_unused_name("prod", bucket)
+
+
+@pytest.mark.parametrize("text", ["it's", "two words", "$HOME", "1\n", "1@sha256:ab"])
+def test_the_unsigned_index_gives_a_machine_only_plain_values(site, text):
+    package = PACKAGE.model_dump() | {"versions": PACKAGE.versions.model_dump() | {"coredns": text}}
+    site.plain.put(names.PACKAGE_INDEX_KEY, json.dumps({"packages": [package]}).encode())
+    assert read_package_index(site.plain).packages == []
+    addon = PACKAGE.model_dump() | {"version": "1", "image": f"wdrip.local/{text}:v1"}
+    site.plain.put(names.PACKAGE_INDEX_KEY, json.dumps({"packages": [], "addons": [addon]}).encode())
+    with pytest.raises(PermanentError, match="image"):
+        read_package_index(site.plain)
 
 
 def test_a_changed_copy_of_the_record_is_not_restored(site, prod):
@@ -313,6 +352,19 @@ def test_after_a_rotation_the_new_key_alone_verifies_everything(site, prod):
     assert find_record(site.worker(), "prod") is None
     site.back_up(site.plain, LATER, name="waiting")
     assert site.dates("waiting") == [LATER, SECOND, FIRST]
+
+
+@pytest.mark.parametrize("is_signed_again", [False, True])
+def test_verify_fails_while_only_the_old_key_verifies_a_document(
+    site, prod, is_signed_again, monkeypatch, capsys
+):
+    if not is_signed_again:
+        # The `wdrip key rotate` of 0.6.0 only re-encrypts.
+        monkeypatch.setattr(Rotation, "_sign_documents", lambda *_: None)
+    site.rotate_and_drop_old_key()
+    monkeypatch.setenv("WDRIP_CONFIG", str(site.team.config))
+    assert key_command.main(["verify", str(site.team.key_file)]) == (0 if is_signed_again else 1)
+    assert (".json is signed with key" in capsys.readouterr().err) is not is_signed_again
 
 
 def test_second_copies_are_enough_after_a_move_and_a_rotation(site):

@@ -37,7 +37,9 @@ _MAX_LOST_REVISIONS = 500_000_000
 """A larger difference is not a number of changes: a recovery in between has skipped a billion revisions."""
 
 _UNVERIFIED = "it has not been verified yet"
-_NOT_UNDERSTOOD = "this version of wdrip does not understand its entry; use the version that took the backup"
+_NOT_UNDERSTOOD = (
+    "this version of wdrip does not understand its entry, or cannot verify it; `wdrip get -r backup` says why"
+)
 
 PODS_STOP = "the recovery also stops every pod newer than the backup, such as those on replaced worker nodes"
 """The warning for a recovery that rolls back an upgrade."""

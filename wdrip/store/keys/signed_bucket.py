@@ -1,7 +1,7 @@
 """A bucket that signs the documents of clusters when it writes them, and verifies them when it reads them.
 
-A document that is not authentic reads as missing. Its writer could have deleted it as well, and every reader
-copes with that: a workflow writes its record again, and a recovery chooses among the other backups.
+A document that is not authentic reads as missing, so a workflow writes its record again. Where its absence
+would decide something, as that of a backup's entry does, `read_document` tells the two cases apart.
 """
 
 import hashlib

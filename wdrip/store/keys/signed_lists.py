@@ -15,14 +15,17 @@ from wdrip.clients.errors import ForbiddenError, ImmutableError, NotFoundError
 from wdrip.clients.oss import Bucket
 from wdrip.errors import InvalidInput
 from wdrip.models.backup.timeline import timeline_prefix
+from wdrip.models.base.stored import read_stored
 from wdrip.models.config.provider import Provider
 from wdrip.models.keys import SignedList
 from wdrip.security.encryption import load_key
 from wdrip.security.key_file import MasterKey
+from wdrip.security.signatures import list_signers, open_document, remove_signature
 from wdrip.store.keys.encrypted_objects import (
     PARALLEL_READS,
     OpenBucket,
     backup_secrets,
+    cluster_names,
     cluster_secrets,
     copy_locations,
 )
@@ -87,6 +90,30 @@ def write_signed_list(bucket: Bucket, cluster: str, fingerprint: str) -> None:
         for key in old_lists:
             if key != own_key:
                 bucket.delete(key)
+
+
+def list_unverifiable(keys: MasterKey, bucket: Bucket, open_bucket: OpenBucket) -> Iterator[str]:
+    """Describe the documents and lists, also among the second copies, that only other keys can verify."""
+    for cluster in cluster_names(bucket):
+        for place in (bucket, *(open_bucket(*location) for location in copy_locations(bucket, cluster))):
+            # A plain bucket returns the signatures.
+            yield from _list_unverifiable(Bucket(place.provider), cluster, keys)
+
+
+def _list_unverifiable(bucket: Bucket, cluster: str, keys: MasterKey) -> Iterator[str]:
+    document_keys = [key for key in _list_keys(bucket, cluster) if find_document_cluster(key)]
+    with ThreadPoolExecutor(PARALLEL_READS) as pool:
+        contents = zip(document_keys, pool.map(bucket.get, document_keys), strict=True)
+        stored = {key: content for key, content in contents if content}
+    listed = set[tuple[str, str]]()
+    for key, content in stored.items():
+        if key.startswith(names.signed_lists_prefix(cluster)) and (text := open_document(content, keys, key)):
+            listed.update(read_stored(SignedList, text, key).documents.items())
+    for key, content in stored.items():
+        signers = list_signers(content)
+        is_listed = (key, digest_document(remove_signature(content))) in listed
+        if signers and set(signers).isdisjoint(keys.ids) and not is_listed:
+            yield f"oss://{bucket.name}/{key} is signed with key {signers[0]}, which the file lacks"
 
 
 def _sign_and_mark(bucket: Bucket, cluster: str, keys: MasterKey) -> None:

@@ -28,6 +28,7 @@ from wdrip.models.base.version import minor
 from wdrip.models.change.plan import ChangePlan, ChangeRequest, PlanTask
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.cluster import ClusterConfig
+from wdrip.models.config.mistakes import require_no_new_mistakes
 from wdrip.models.config.node_setup import NodeSetup
 from wdrip.models.config.optional_addon import OLDEST_KUBERNETES
 from wdrip.models.config.provider import Provider
@@ -46,6 +47,7 @@ from wdrip.planning.change.pod_network import LIST_POLICIES, begins_enforcing, w
 from wdrip.planning.change.rollback import plan_finalize, plan_rollback, require_rollback
 from wdrip.planning.create.optional_addons import choose_policy_package
 from wdrip.planning.create.safe_defaults import describe_obstacles
+from wdrip.planning.create.worker_count import require_no_workers
 from wdrip.planning.etcd.quorum import has_quorum
 from wdrip.store.backups import BackupStore
 from wdrip.store.policy_change import warn_of_policy
@@ -153,8 +155,11 @@ def _warn_of_network_policies(clients: Clients, record: ClusterRecord) -> list[s
 def _require_valid_config(
     clients: Clients, provider: Provider, record: ClusterRecord, config: ClusterConfig, *, has_upload: bool
 ) -> None:
-    """Raise InvalidInput for a problem with the configuration's size, set-ups or second backup bucket."""
+    """Raise InvalidInput for a problem with the configuration's size, values, set-ups or second bucket."""
     require_size(config)
+    require_no_new_mistakes(config, record.config)
+    if config.iaas.worker_count != record.config.iaas.worker_count:
+        require_no_workers(config)
     _require_setups(clients, record, config.node_setup, has_upload=has_upload)
     if target := config.backup.copy_to:
         second_bucket(provider, target.bucket, target.region)  # Raises if it is the primary bucket.

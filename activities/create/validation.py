@@ -11,6 +11,7 @@ from activities.tasks import ValidationResult
 from wdrip.errors import InvalidInput, UnreachableError
 from wdrip.models.cluster.requests import CreateRequest
 from wdrip.models.config.cluster import ClusterConfig
+from wdrip.models.config.mistakes import require_no_new_mistakes
 from wdrip.models.config.provider import Provider
 from wdrip.planning.change.differences import with_safe_defaults
 from wdrip.planning.create.safe_defaults import describe_obstacles, describe_plain_disks
@@ -44,6 +45,7 @@ class Validation(ActivityGroup):
         config, provider = request.config, self._clients.provider(request.provider)
         _require_same_provider(request, provider)
         require_size(config)
+        require_no_new_mistakes(config)
         bucket = self._clients.bucket(request.provider)
         bucket.ensure()
         notes = [*require_private(bucket, provider.region), *require_private_copies(provider, config.backup)]

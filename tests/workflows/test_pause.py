@@ -146,6 +146,13 @@ async def test_machines_that_a_recovery_stopped_are_deleted_only_after_the_pause
     await stage.until_called("retire_old_machines")
 
 
+async def test_window_whose_zone_has_the_opposite_sign_is_rejected(stage: Stage):
+    await running(stage)
+    window = MaintenanceWindow(schedule="0 2 * * 6", time_zone="Etc/GMT+8")
+    update = stage.configure(Settings(maintenance_windows=[window]))
+    assert "Asia/Shanghai" in await refusal_of(update, "maintenanceWindows.timeZone")
+
+
 async def test_pause_and_windows_outlast_the_workflow(stage: Stage):
     await running(stage)
     window = MaintenanceWindow(schedule="0 2 * * 6", time_zone="America/Nuuk")

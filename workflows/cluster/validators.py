@@ -11,6 +11,7 @@ with workflow.unsafe.imports_passed_through():
     from wdrip.models.cluster.reference import ClusterRef, find_mismatch, find_missing_field
     from wdrip.models.cluster.requests import AdoptRequest, ScaleRequest
     from wdrip.models.cluster.settings import ConfigureRequest
+    from wdrip.models.config.mistakes import require_no_new_mistakes
     from wdrip.models.reconcile.master_replicas import check_replicas
     from wdrip.models.recovery.plan import ApproveRequest, RecoverRequest
 from workflows.cluster.managed import ManagedCluster
@@ -62,7 +63,7 @@ def validate_configure(cluster: ManagedCluster, request: ConfigureRequest) -> No
     require_same_cluster(cluster, request)
     require_running(cluster)
     try:
-        request.settings.apply_to(cluster.record.config)
+        require_no_new_mistakes(request.settings.apply_to(cluster.record.config), cluster.record.config)
     except InvalidInput as error:
         reject_if(error)
     observed = cluster.state.reconcile.looked

@@ -29,6 +29,7 @@ from wdrip.models.reconcile.members import EtcdMember
 from wdrip.models.reconcile.memory import Memory, PoolMemory
 from wdrip.models.reconcile.pool_facts import Baseline
 from wdrip.models.reconcile.stored_memory import StoredMemory
+from wdrip.planning.change.differences import with_fields
 from wdrip.store.backups import BackupStore
 
 FAMILY = "acs:alibaba_cloud_linux_3_2104_lts_x64"
@@ -173,3 +174,19 @@ def test_a_plan_that_shortens_retention_names_the_backups_that_go(cloud: Scripte
 
     store.write_entry(entry("20251207-1000", name="c1", cluster_uid="uid-1"))
     assert plan(edits).premises == planned.premises, "a scheduled backup must not void the approval"
+
+
+def test_stored_mistakes_stop_no_upgrade_and_no_change_but_new_ones_do(
+    cloud: ScriptedCloud, plan: Plan
+) -> None:
+    stored = {"sans": ["10.0.0.256"], "iaas.workerCount": 5}
+    key, record = names.cluster_key("c1"), cluster()
+    del cloud.oss.objects[key]
+    add_to_index(
+        cloud, record.model_copy(update={"config": with_fields(record.config, file(stored), *stored)})
+    )
+    assert plan(kubernetes="1.37").stages
+    assert plan(stored | {"sans": ["a.example", "10.0.0.256"]}).stages
+    for field, value in {"sans": ["10.0.0.257"], "iaas.workerCount": 6}.items():
+        with pytest.raises(InvalidInput, match=f"^{field}: "):
+            plan(stored | {field: value})

@@ -12,6 +12,7 @@ from temporalio.testing import ActivityEnvironment
 
 from activities.create.validation import UNREACHABLE_TIMEOUT, Validation
 from tests.activities.conftest import Run
+from tests.wdrip.planning.change.clusters import edit
 from tests.world.cloud import MemoryCloud
 from tests.world.examples import ACCESS, NEW_IMAGE, example_config
 from tests.world.stocked import PACKAGE, sign
@@ -194,3 +195,37 @@ def test_a_damaged_package_index_is_reported_with_the_remedy(cloud: MemoryCloud,
     cloud.oss.objects[names.PACKAGE_INDEX_KEY] = b"{"
     with pytest.raises(PermanentError, match=r"index.json is damaged.*delete .* --upload"):
         run(Validation(cloud.clients()).validate_cluster, REQUEST)
+
+
+@pytest.mark.parametrize(
+    ("field", "edits"),
+    [
+        ("sans", {"sans": ["10.0.0.256"]}),
+        (
+            "runtime.registries.mirrors",
+            {"runtime.registries": [{"host": "a.b", "mirrors": ["https://m:99999"]}]},
+        ),
+        (
+            "maintenanceWindows.timeZone",
+            {"maintenanceWindows": [{"schedule": "0 2 * * 6", "timeZone": "Etc/GMT+8"}]},
+        ),
+    ],
+)
+def test_mistake_in_a_request_is_rejected(
+    field: str, edits: dict[str, Any], cloud: MemoryCloud, run: Run
+) -> None:
+    with pytest.raises(InvalidInput, match=f"^{field}: "):
+        run(Validation(cloud.clients()).validate_cluster, edited_request(edits))
+
+
+def test_value_that_a_file_can_mark_as_meant_is_accepted(cloud: MemoryCloud, run: Run) -> None:
+    registries = [{"host": "registry-1.docker.io", "mirrors": ["https://m.example"]}]
+    assert run(
+        Validation(cloud.clients()).validate_cluster, edited_request({"runtime.registries": registries})
+    )
+
+
+def edited_request(edits: dict[str, Any]) -> CreateRequest:
+    document = REQUEST.model_dump(mode="json")
+    edit(document["config"], edits)
+    return CreateRequest.model_validate(document)

@@ -18,6 +18,7 @@ from wdrip.process_exit import exit_process
 if TYPE_CHECKING:
     from starters.client.cluster_file import ClusterFile
     from wdrip.models.cluster.record import ClusterRecord
+    from wdrip.models.config.cluster import ClusterConfig
     from wdrip.models.config.provider import WdripConfig
 
 
@@ -107,9 +108,8 @@ def _is_already_requested(config: "WdripConfig", file: "ClusterFile") -> bool:
 
 
 def _require_resumable(record: "ClusterRecord", file: "ClusterFile") -> None:
-    """Raise InvalidInput if the cluster failed or is being deleted. Warn if it differs from the file."""
+    """Raise InvalidInput if the cluster has failed, is being deleted, or differs from the file."""
     from wdrip.models.cluster.record import Phase
-    from wdrip.planning.change.differences import keep_safe_defaults
 
     if record.phase in (Phase.FAILED, Phase.DELETING, Phase.DELETED):
         remedy = (
@@ -118,16 +118,30 @@ def _require_resumable(record: "ClusterRecord", file: "ClusterFile") -> None:
         )
         raise InvalidInput("clusterid", f"cluster {record.name} is {record.phase}", remedy)
     log(f"cluster {record.name} exists, and is {record.phase}")
-    # `nodeSetup` cannot be compared: the record has revisions where the file has content.
-    stored = record.config.model_dump(by_alias=True, exclude={"node_setup"})
-    written = keep_safe_defaults(record.config, file.config.without_token())
-    from_file = written.model_dump(by_alias=True, exclude={"node_setup"})
-    # A `continuous` of None means "off" in the record, but "unchanged" in the file.
-    stored["backup"]["continuous"] = bool(record.config.backup.continuous)
-    if file.config.backup.continuous is None:
-        from_file["backup"]["continuous"] = stored["backup"]["continuous"]
-    if changed := sorted(key for key in stored | from_file if stored.get(key) != from_file.get(key)):
-        log(f"warning: the cluster differs from the file in {', '.join(changed)}; bootstrap changes nothing")
+    if changed := _list_changed_fields(record, file.config):
+        problem = f"cluster {record.name} exists, and differs from the file in {', '.join(changed)}"
+        remedy = (
+            "run `wdrip apply --config FILE` to change it, "
+            f"or `wdrip get kubeconfig {record.name} -w PATH` to use it as it is"
+        )
+        raise InvalidInput("--config", problem, remedy)
+
+
+def _list_changed_fields(record: "ClusterRecord", written: "ClusterConfig") -> list[str]:
+    """Return the fields that an apply of the file would change. Raises InvalidInput if one is immutable."""
+    from wdrip.clients.ecs import is_image_family
+    from wdrip.models.change.plan import Effect
+    from wdrip.planning.change.differences import complete_config, list_differences, with_fields
+
+    # The record has revisions where the file has content, and an image where the file may have its family.
+    unknown = ("nodeSetup", "iaas.image") if is_image_family(written.iaas.image) else ("nodeSetup",)
+    present = record.config
+    desired = with_fields(complete_config(present, written.without_token()), present, *unknown)
+    changed = [one.field for one in list_differences(present, desired) if one.effect is not Effect.NOTHING]
+    versions = (present.kubernetes.version, record.kubernetes_version)
+    if written.kubernetes.version.removeprefix("v") not in [one.removeprefix("v") for one in versions]:
+        changed.append("kubernetes.version")
+    return changed
 
 
 def _prepare(config: "WdripConfig", file: "ClusterFile") -> None:

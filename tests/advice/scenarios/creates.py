@@ -25,6 +25,10 @@ SCENARIOS: dict[tuple[str, str], tuple[int, list[str]]] = {
         [_CREATES + "a_cluster_that_claimed_the_name_first_is_deleted"],
     ),
     ("activities/store/packages.py", "wdrip build"): (1, [_FLAGS]),
+    ("starters/bootstrap.py", "wdrip apply"): (
+        1,
+        [_DOCTOR + "file_that_differs_from_its_cluster_is_applied_before_a_bootstrap"],
+    ),
     ("starters/bootstrap.py", "wdrip delete"): (1, [_DOCTOR + "a_failed_cluster_makes_way_for_a_bootstrap"]),
     ("starters/client/doctor/cloud.py", "wdrip bootstrap"): (1, [_NEW_ACCOUNT]),
     ("starters/client/doctor/cloud.py", "wdrip build"): (2, [_NEW_ACCOUNT]),

@@ -61,18 +61,20 @@ def test_a_second_run_repeats_a_failed_build_with_the_same_key(account, builds):
 
 
 @pytest.mark.parametrize(
-    ("phase", "code", "texts"),
+    ("phase", "iaas", "code", "texts"),
     [
-        (Phase.FAILED, 2, ["is Failed", "wdrip delete"]),
-        (Phase.RUNNING, 1, ["differs from the file in iaas;", "wdrip adopt"]),
+        (Phase.FAILED, {}, 2, ["is Failed", "wdrip delete"]),
+        (Phase.RUNNING, {}, 1, ["wdrip adopt"]),
+        (Phase.RUNNING, {"image": RECOMMENDED}, 1, ["wdrip adopt"]),
+        (Phase.RUNNING, {"instance": "ecs.g6.large"}, 2, ["differs from the file in iaas.instance;"]),
     ],
 )
-def test_an_existing_cluster_is_never_created_again(phase, code, texts, account, builds, capsys):
+def test_an_existing_cluster_is_never_created_again(phase, iaas, code, texts, account, builds, capsys):
     account.prepare()
     record = add_running_cluster(World(), example_config(account.name), "alibaba.acme").record
     content = record.model_copy(update={"phase": phase}).model_dump_json(by_alias=True).encode()
     account.bucket.put(names.cluster_key(account.name), content)
-    assert bootstrap.main(["--config", account.file(iaas={"instance": "ecs.g6.large"})]) == code
+    assert bootstrap.main(["--config", account.file(iaas=iaas)]) == code
     printed = capsys.readouterr().err
     assert all(text in printed for text in texts), printed
     assert account.bucket.get(names.cluster_key(account.name)) == content

@@ -1,5 +1,7 @@
 """What `wdrip doctor` and `wdrip bootstrap` advise is run word for word, and helps."""
 
+import time
+
 import pytest
 
 from starters.cli import main
@@ -76,3 +78,19 @@ def test_a_failed_cluster_makes_way_for_a_bootstrap(account, world, capsys):
         world.cluster.nodes.clear()
     assert main(bootstrap) == 0
     assert world.index[name].uid != failed.uid
+
+
+def test_file_that_differs_from_its_cluster_is_applied_before_a_bootstrap(account, world, capsys):
+    account.prepare()
+    assert main(["bootstrap", "--config", account.file()]) == 0
+    copy_entry(world, account.bucket, account.name)
+    assert main(["bootstrap", "--config", account.file()]) == 0
+    file = account.file(backup={"keep": 8})
+    capsys.readouterr()
+    assert main(["bootstrap", "--config", file]) == 2
+    assert main([*find_arguments(capsys.readouterr().err, "wdrip apply", {"FILE": file}), "--yes"]) == 0
+    deadline = time.monotonic() + 30
+    while world.index[account.name].config.backup.keep != 8 and time.monotonic() < deadline:
+        time.sleep(0.1)
+    copy_entry(world, account.bucket, account.name)
+    assert main(["bootstrap", "--config", file]) == 0

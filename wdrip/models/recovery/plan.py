@@ -127,7 +127,7 @@ class RecoveredSettings(_Model):
     follow_up: tuple[ChangeStage, ...] = ()
     """The stages of a change that must run after the recovery, because the backup predates them."""
     written: Template | None = None
-    """The `origin` of the follow-up change, if the restored ConfigMaps were written for other settings."""
+    """The `origin` of the follow-up change, if the restored objects were written for other settings."""
     node_setup: NodeSetup | None = None
     """The set-ups, if another cluster's backup adds to the target's own."""
 

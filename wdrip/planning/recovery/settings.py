@@ -103,11 +103,16 @@ def merge_settings(
     if addons.network_policy and policy_source not in available:
         # The status then names the policies that are not enforced.
         addons = addons.model_copy(update={"network_policy": None})
+    addon_packages = [package for package in source.addon_packages if package in available]
+    if source.uid == target.uid and target.config.addons.network_policy and not addons.network_policy:
+        # The worker nodes stay, with their firewall rules. Without the add-on, nothing would update those.
+        addons = addons.model_copy(update={"network_policy": True})
+        addon_packages += {NETWORK_POLICY.package} & set(target.addon_packages) - set(addon_packages)
     return RecoveredSettings(
         kubernetes=kubernetes,
         addons=addons,
         node_setup=_merge_setups(target, source),
-        addon_packages=tuple(package for package in source.addon_packages if package in available),
+        addon_packages=tuple(addon_packages),
     )
 
 

@@ -18,6 +18,7 @@ from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.observation.cluster import MachineState
 from wdrip.models.recovery.plan import Difference, RecoveredSettings
 from wdrip.planning.backup.versions import Minors, are_workers_old, template_of
+from wdrip.planning.change.differences import with_value
 from wdrip.planning.recovery.plan import RecoveryTarget
 from wdrip.planning.recovery.settings import merge_settings
 
@@ -124,6 +125,11 @@ def plan_settings(
     # Rewrite the restored ConfigMaps first if their kubelet settings differ, or an upgrade must be finished.
     if restored_template is not None or FINISH_CONTROL_PLANE in stages:
         stages = (_WRITE_CONFIG, *stages)
+    if settings.addons.network_policy and not at_backup.config.addons.network_policy:
+        # The stage installs the add-ons that the change's origin lacks.
+        origin = settings.applied_to(record).with_template(restored_template)
+        restored_template = with_value(origin, "config.addons.networkPolicy", None).template
+        stages = stages if UPDATE_ADDONS in stages else (*stages, UPDATE_ADDONS)
     return settings.model_copy(update={"follow_up": stages, "written": restored_template})
 
 

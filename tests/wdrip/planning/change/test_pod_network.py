@@ -7,14 +7,17 @@ import pytest
 
 from tests.wdrip.planning.change.clusters import V36, apply, carry_out, cluster, file, kinds, package
 from wdrip.errors import InvalidInput
+from wdrip.models.change_state.change import UPDATE_ADDONS, Change
 from wdrip.models.cluster.digests import DesiredSpecs
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.optional_addon import NETWORK_POLICY, list_addon_packages
 from wdrip.models.package import POLICY_IMAGE, PackageEntry
+from wdrip.planning.change.addons import list_switched_addons
 from wdrip.planning.change.differences import with_safe_defaults
 from wdrip.planning.create.safe_defaults import describe_obstacles, list_available
 from wdrip.planning.recovery.plan import recovered_network
 from wdrip.planning.recovery.settings import merge_settings
+from wdrip.planning.recovery.versions import plan_settings
 
 CURRENT = V36.model_copy(update={"has_policy_image": True})
 BOTH = {"addons.networkPolicy": True, "network.blockMetadata": True}
@@ -95,3 +98,20 @@ def test_a_recovery_enforces_policies_if_the_restored_daemon_set_can_get_its_ima
     settings = merge_settings(cluster(target), source, encrypted=False, packages=in_bucket)
     assert settings.addons.network_policy is enforces
     assert list(settings.addon_packages) == (separate if enforces else [])
+
+
+@pytest.mark.parametrize("separate", [[], [NETWORK_POLICY.package]])
+def test_a_recovery_in_place_installs_the_firewall_that_its_backup_lacks(separate: list[str]) -> None:
+    record = cluster(CURRENT, edits=BOTH).model_copy(update={"addon_packages": separate})
+    settings = plan_settings(record, record, cluster(CURRENT), has_key=False, packages=[])
+    assert settings.applied_to(record) == record
+    assert settings.follow_up == (UPDATE_ADDONS,)
+    change = Change.model_construct(stages=[UPDATE_ADDONS], origin=settings.written)
+    assert list_switched_addons(record.model_copy(update={"change": change})) == ([NETWORK_POLICY], [])
+    assert plan_settings(record, record, record, has_key=False, packages=[]).follow_up == ()
+
+
+def test_the_backup_of_another_cluster_does_not_begin_to_enforce_its_policies() -> None:
+    record, source = cluster(CURRENT, edits=BOTH), cluster().model_copy(update={"uid": "other"})
+    settings = plan_settings(record, record, source, has_key=False, packages=[])
+    assert (settings.addons.network_policy, settings.follow_up) == (None, ())

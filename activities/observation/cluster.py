@@ -136,6 +136,7 @@ def _observe(clients: Clients, record: ClusterRecord, memory: Memory, mounts: Mo
         crds=view.crds if view else None,
         addons=view.addons if view else None,
         unenforced_policies=view.unenforced_policies if view else (),
+        failing_firewall=view.failing_firewall if view else "",
         leaders=dict(view.leaders) if view and view.leaders is not None else None,
         api_servers=view.api_servers if view else None,
         join_problem=view.join_problem if view else "",

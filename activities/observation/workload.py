@@ -1,5 +1,6 @@
 """Reading Nodes, wdrip's own objects and the workload from a cluster's API server."""
 
+import re
 import time
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -16,7 +17,7 @@ from wdrip import names
 from wdrip.clients.errors import ThrottledError
 from wdrip.clients.kubernetes.api import REACH_SECONDS, ClusterApi
 from wdrip.clients.kubernetes.objects.custom_resources import crd_state, master_set_state, node_pool_state
-from wdrip.clients.kubernetes.objects.fields import deleted_at
+from wdrip.clients.kubernetes.objects.fields import deleted_at, get_map
 from wdrip.clients.kubernetes.objects.nodes import (
     KUBELET_STARTED,
     OUT_OF_MEMORY,
@@ -59,6 +60,9 @@ MAX_EXAMINED = 2 * MAX_REMOVALS
 """How many healthy Nodes per pool have their pods read. The margin allows for Nodes with bare pods."""
 
 _POLICY_ADDON = f"{NETWORK_POLICY.kind} {NETWORK_POLICY.name}"
+
+_FAILING = re.compile("BackOff|Err|OOMKilled")
+"""Matches the status of a pod that crashes or cannot start, but not of one that is starting or stopping."""
 
 
 class ApiReads:
@@ -136,6 +140,7 @@ class ApiView:
     api_servers: tuple[str, ...] | None = None
     join_problem: str = ""
     unenforced_policies: tuple[str, ...] = ()
+    failing_firewall: str = ""
     unreadable: Mapping[str, str] = field(default_factory=dict)
 
     def capacities(self, pools: Mapping[str, str]) -> tuple[NodeCapacity, ...]:
@@ -208,15 +213,28 @@ def read_api(
             view = replace(view, loads=reads.get(ApiRead.PODS, read_loads) or {})
         if machines is not None:
             view = _with_control_plane(api, reads, view, machines, check_joins=check_joins)
-            is_deleted = view.addons is not None and _POLICY_ADDON not in view.addons
-            if api.manages_pod_network and (is_deleted or not enforces_policies):
-                policies = reads.get(ApiRead.POLICIES, api.list_network_policies)
-                view = replace(view, unenforced_policies=tuple(policies or ()))
+            if api.manages_pod_network:
+                read_policies = partial(_with_unenforced_policies, api, view, is_on=enforces_policies)
+                view = reads.get(ApiRead.POLICIES, read_policies) or view
         # Last, because the age of a lease matters, and any earlier read may hang.
         leases = reads.get(ApiRead.LEASES, lambda: _read_node_leases(api)) or {}
     if nodes is not None:
         nodes = tuple(_with_kubelet_state(node, leases, kubelet_starts, oom_killed) for node in nodes)
     return replace(view, nodes=nodes, unreadable=reads.failures)
+
+
+def _with_unenforced_policies(api: ClusterApi, view: ApiView, *, is_on: bool) -> ApiView:
+    """Add the NetworkPolicies if the firewall is off, was deleted, or fails on a Node."""
+    if not is_on or (view.addons is not None and _POLICY_ADDON not in view.addons):
+        return replace(view, unenforced_policies=tuple(api.list_network_policies()))
+    # The pods are as many as the Nodes, so they are listed only if one of them is not Ready.
+    daemon_set = api.system_object("daemonsets", NETWORK_POLICY.name) or {}
+    is_incomplete = get_map(daemon_set, "status").get("numberUnavailable")
+    if is_incomplete and (policies := api.list_network_policies()):
+        for pod, status in sorted(api.list_addon_statuses(NETWORK_POLICY.name).items()):
+            if _FAILING.search(status):
+                return replace(view, unenforced_policies=tuple(policies), failing_firewall=pod)
+    return view
 
 
 def _needs_full_nodes(

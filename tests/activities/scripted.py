@@ -53,6 +53,7 @@ class ScriptedApi(MemoryApi):
     pod_lists_from_etcd: int = 0
     budgets: list[Json] = field(default_factory=list)
     network_policies: list[str] = field(default_factory=list)
+    addon_statuses: dict[str, dict[str, str]] = field(default_factory=dict)
     services: list[Json] = field(default_factory=list)
     cron_jobs: list[Json] = field(default_factory=list)
     claims: list[Json] = field(default_factory=list)
@@ -179,6 +180,9 @@ class ScriptedApi(MemoryApi):
     def list_network_policies(self) -> list[str]:
         self._answer()
         return list(self.network_policies)
+
+    def list_addon_statuses(self, name: str) -> dict[str, str]:
+        return self.addon_statuses.get(name, {})
 
     def list_system_pods(self) -> list[Json]:
         return self.system_pods

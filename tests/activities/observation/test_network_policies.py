@@ -43,3 +43,26 @@ def test_a_policy_without_effect_is_a_serious_blocker(
     blockers = find_blockers()
     assert [blocker.serious for blocker in blockers] == ([True] if remedy else [])
     assert all("shop/deny and 1 more" in one.message and remedy in one.message for one in blockers)
+
+
+@pytest.mark.parametrize(
+    ("status", "fails"),
+    [
+        *((status, True) for status in ("CrashLoopBackOff", "Error", "OOMKilled", "ImagePullBackOff")),
+        *((status, False) for status in ("Pending", "ContainerCreating", "Running", "Terminating")),
+    ],
+)
+def test_a_firewall_that_fails_on_one_node_is_a_serious_blocker(cloud, run, record, status, fails):
+    record = with_value(record, "config.addons.networkPolicy", value=True)
+    daemon_set = addon_item("network-policy") | {"status": {"numberUnavailable": 1}}
+    cloud.api.system["daemonsets"]["network-policy"] = daemon_set
+    cloud.api.addon_statuses["network-policy"] = {"network-policy-a": "Running", "network-policy-b": status}
+
+    def find_blockers():
+        observation = run(partial(observe, cloud.clients(), record, Memory())).observation
+        return list(policy_blockers(observation, record))
+
+    assert find_blockers() == []
+    cloud.api.network_policies = ["shop/deny"]
+    named = [one.serious and "kube-system network-policy-b" in one.message for one in find_blockers()]
+    assert named == ([True] if fails else [])

@@ -322,6 +322,12 @@ class ClusterApi(ApiTransport):
     def list_system_pods(self) -> list[Json]:
         return self._list(_SYSTEM_PODS, f"list the pods of {SYSTEM}")
 
+    def list_addon_statuses(self, name: str) -> dict[str, str]:
+        """Return the status that kubectl shows for each pod of an add-on, by the pod's name."""
+        query = f"labelSelector=k8s-app%3D{name}&includeObject=None"
+        rows = self._rows(_SYSTEM_PODS, f"list the pods of {name}", query)
+        return {row["Name"]: row["Status"] for row in rows}
+
     def list_system_objects(self, plural: str) -> list[Json]:
         """List the `daemonsets`, `deployments` or `configmaps` of kube-system."""
         return self._list(_SYSTEM_OBJECTS[plural], f"list the {plural} of {SYSTEM}")

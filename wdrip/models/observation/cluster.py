@@ -318,6 +318,8 @@ class ClusterObservation(WorkflowState):
     """The add-ons that exist, e.g. `DaemonSet kube-proxy`; None if they could not be read."""
     unenforced_policies: tuple[str, ...] = ()
     """The NetworkPolicies, as `NAMESPACE/NAME`, if wdrip's pod network is known not to enforce them."""
+    failing_firewall: str = ""
+    """A failing pod of the add-on network-policy, if that is the cause."""
     backends: tuple[str, ...] | None = None
     """The instance ids behind the load balancer; None if unknown."""
     stack_failed: str = ""

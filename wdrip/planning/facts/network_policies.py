@@ -16,7 +16,9 @@ def policy_blockers(observation: ClusterObservation, record: ClusterRecord) -> I
     policies = observation.unenforced_policies
     if not policies:
         return
-    if minor(record.kubernetes_version) < OLDEST_KUBERNETES:
+    if pod := observation.failing_firewall:
+        remedy = f"the firewall of a Node fails, so run `kubectl describe pod -n kube-system {pod}`"
+    elif minor(record.kubernetes_version) < OLDEST_KUBERNETES:
         remedy = "wdrip enforces none on this Kubernetes version, so delete them, or move to a newer cluster"
     elif not record.config.addons.network_policy:
         remedy = "set `addons.networkPolicy: true` and run `wdrip apply`, or delete them"

@@ -31,7 +31,12 @@ from wdrip.models.recovery.plan import Offer
 from wdrip.models.sandbox.drill import FullDrills
 from wdrip.models.sandbox.machine import SandboxMachine
 from wdrip.planning.backup.health import evaluate_backup_health
-from wdrip.planning.create.safe_defaults import describe_obstacles, describe_plain_disks, list_available
+from wdrip.planning.create.safe_defaults import (
+    describe_obstacles,
+    describe_plain_disks,
+    describe_plain_pool_disks,
+    list_available,
+)
 from wdrip.planning.etcd.consistency import describe_data_difference
 from wdrip.planning.etcd.space import describe_database_size, is_nearly_full
 from wdrip.planning.events.problems import list_stalls
@@ -112,7 +117,11 @@ def build_status(
         lacks={default.key: default.title for default in list_available(record.config, record.software)}
         if phase is Phase.RUNNING
         else {},
-        limits=[*describe_obstacles(record.config, record.software), *describe_plain_disks(record.config)],
+        limits=[
+            *describe_obstacles(record.config, record.software),
+            *describe_plain_disks(record.config),
+            *describe_plain_pool_disks(record.config, facts.objects.node_pools if facts.objects else ()),
+        ],
         desired_masters=_desired_masters(facts),
         masters=_build_masters(facts, seen),
         members_seen=seen.members_seen if facts.memory.last_members else None,

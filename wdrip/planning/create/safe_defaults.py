@@ -5,9 +5,12 @@ off, because the cluster is older than the default or could not have it. `wdrip 
 value for a key that the file leaves out, and `wdrip apply --safe-defaults` turns on what the cluster lacks.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 
+from wdrip.errors import InvalidInput
+from wdrip.models.api.node_pool import NodePoolSpec
+from wdrip.models.api.stored_objects import StoredObject
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.disk import ZONES_WITHOUT_ENCRYPTION
 from wdrip.models.package import PackageEntry
@@ -98,3 +101,17 @@ def describe_plain_disks(config: ClusterConfig) -> Iterator[str]:
         )
     elif zones := [zone for zone in iaas.all_zones if zone in ZONES_WITHOUT_ENCRYPTION]:
         yield f"the system disks in {zones[0]} are not encrypted: ECS does not offer that in this zone"
+
+
+def describe_plain_pool_disks(config: ClusterConfig, pools: Iterable[StoredObject]) -> Iterator[str]:
+    """Yield a sentence for each pool whose own system disk is of a category that ECS cannot encrypt."""
+    for pool in pools if config.iaas.encrypt_disks else ():
+        try:
+            disk = NodePoolSpec.read(pool.spec).infra.disk
+        except InvalidInput:
+            continue
+        if disk and disk.encrypted is None and not config.iaas.system_disk(disk).encrypted:
+            yield (
+                f"the system disks of pool {pool.name} are not encrypted: ECS encrypts a new system disk "
+                f"only if it is cloud_essd, and spec.infra.disk.type is {disk.type}"
+            )

@@ -7,6 +7,7 @@ import pytest
 from tests.wdrip.planning.change.clusters import PACKAGES, V36, apply, carry_out, cluster, file, kinds
 from wdrip.errors import InvalidInput
 from wdrip.models.api.node_pool import NodePoolSpec
+from wdrip.models.api.stored_objects import StoredObject
 from wdrip.models.change.plan import ChangePlan, ChangeRequest
 from wdrip.models.change_state.change import StageKind
 from wdrip.models.cluster.digests import DesiredSpecs, master_digest, worker_tag
@@ -14,7 +15,11 @@ from wdrip.models.cluster.record import ClusterRecord
 from wdrip.nodes.api_server import AUDIT_POLICY_FILE, api_server_arguments, api_server_files
 from wdrip.planning.change.differences import with_safe_defaults
 from wdrip.planning.change.plan import plan_request
-from wdrip.planning.create.safe_defaults import describe_plain_disks, list_available
+from wdrip.planning.create.safe_defaults import (
+    describe_plain_disks,
+    describe_plain_pool_disks,
+    list_available,
+)
 
 KEYS = [
     "kubernetes.encryptSecrets",
@@ -167,3 +172,15 @@ def test_a_system_disk_that_cannot_be_encrypted_is_named(edits: dict[str, Any], 
     [note] = describe_plain_disks(config)
     assert words in note
     assert list(describe_plain_disks(created().config)) == []
+
+
+def test_a_pool_whose_own_disk_cannot_be_encrypted_is_named() -> None:
+    ssd = DISK | {"type": "cloud_ssd"}
+    disks = {"plain": ssd, "essd": DISK, "declined": ssd | {"encrypted": False}, "invalid": {"size": "x"}}
+    pools = [
+        StoredObject(name=name, spec={"infra": {"desiredCapacity": 1, "cpu": 4, "memory": 8, "disk": disk}})
+        for name, disk in disks.items()
+    ]
+    [note] = describe_plain_pool_disks(created().config, pools)
+    assert "pool plain are not encrypted" in note
+    assert list(describe_plain_pool_disks(cluster().config, pools)) == []

@@ -18,7 +18,6 @@ from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.observation.cluster import MachineState
 from wdrip.models.recovery.plan import Difference, RecoveredSettings
 from wdrip.planning.backup.versions import Minors, are_workers_old, template_of
-from wdrip.planning.change.differences import with_value
 from wdrip.planning.recovery.plan import RecoveryTarget
 from wdrip.planning.recovery.settings import merge_settings
 
@@ -128,7 +127,9 @@ def plan_settings(
     if settings.addons.network_policy and not at_backup.config.addons.network_policy:
         # The stage installs the add-ons that the change's origin lacks.
         origin = settings.applied_to(record).with_template(restored_template)
-        restored_template = with_value(origin, "config.addons.networkPolicy", None).template
+        addons = origin.config.addons.model_copy(update={"network_policy": None})
+        config = origin.config.model_copy(update={"addons": addons})
+        restored_template = origin.template.model_copy(update={"config": config})
         stages = stages if UPDATE_ADDONS in stages else (*stages, UPDATE_ADDONS)
     return settings.model_copy(update={"follow_up": stages, "written": restored_template})
 

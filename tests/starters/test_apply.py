@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from starters import apply, cli, get, protect, scale, status, upgrade
+from tests.advice.follow import find_arguments
 from tests.starters.changes import MODERN, Output, cluster, publish
 from tests.starters.conftest import TOKEN, User
 from tests.starters.errors import assert_invalid, error_line
@@ -65,10 +66,14 @@ def test_a_rejected_manifest_fails_the_command_and_the_status_until_it_is_mended
     assert "addons.manifests[Pod web]" in capsys.readouterr().out
     assert list(user.bucket.list("wdrip/transit/")) == uploads
 
+    arguments = ["-f", path]
     for rejected in (["web.yaml: Pod web: invalid"], []):
         monkeypatch.setattr(user.world, "rejected_manifests", rejected)
-        assert apply.main(["-f", path, "--yes"]) == len(rejected)
-        assert ("web.yaml: Pod web: invalid" in capsys.readouterr().err) == bool(rejected)
+        assert apply.main([*arguments, "--yes"]) == len(rejected)
+        printed = capsys.readouterr().err
+        assert ("web.yaml: Pod web: invalid" in printed) == bool(rejected)
+        if rejected:
+            arguments = find_arguments(printed, "wdrip apply", {"FILE": path})[1:]
         assert user.bucket.get(user.world.uploaded_manifests), "only the stage may delete them"
         publish(user, cluster)
         status.main([cluster, "-o", "json"])

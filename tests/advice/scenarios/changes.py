@@ -13,6 +13,20 @@ _BUILD_AGAIN = _CHANGE + "a_deleted_package_of_an_upgrade_is_built_again"
 _RAMP = _ROLLOUT + "version_is_ramped_promoted_and_rolled_back"
 
 SCENARIOS: dict[tuple[str, str], tuple[int, list[str]]] = {
+    ("wdrip/models/change_state/manifests.py", "wdrip apply"): (
+        1,
+        [
+            "tests/starters/test_apply.py::test_"
+            "a_rejected_manifest_fails_the_command_and_the_status_until_it_is_mended"
+        ],
+    ),
+    ("wdrip/planning/change/manifests.py", "wdrip apply"): (
+        1,
+        [
+            "tests/activities/change/actions/test_manifests.py::test_"
+            "a_request_without_the_files_may_only_keep_their_list"
+        ],
+    ),
     ("activities/change/actions/control_plane.py", "kubectl edit"): (
         1,
         [
@@ -150,6 +164,7 @@ SCENARIOS: dict[tuple[str, str], tuple[int, list[str]]] = {
 }
 
 MENTIONS: dict[tuple[str, str], tuple[int, str]] = {
+    ("activities/create/manifests.py", "kubectl apply"): (1, "is a dry run, which changes nothing"),
     ("starters/shared/change.py", "wdrip upgrade"): (1, "the reason that a rehearsal records for itself"),
     ("wdrip/clients/temporal/requirements.py", "wdrip rollout"): (
         1,

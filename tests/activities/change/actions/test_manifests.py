@@ -117,6 +117,7 @@ def test_a_request_without_the_files_may_only_keep_their_list(cluster):
     assert cluster.plan({"a.yaml": {}}, reference=None).is_empty
     with pytest.raises(InvalidInput, match=r"^addons\.manifests: has changed, but b\.yaml cannot be found"):
         cluster.plan({"b.yaml": {}}, reference=None)
+    assert cluster.apply({"b.yaml": {"two": 1}}) == ["two"]
 
 
 def test_an_api_server_that_is_down_blocks_no_plan(cluster):

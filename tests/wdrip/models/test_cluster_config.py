@@ -329,7 +329,8 @@ def test_schema_uses_the_yaml_keys() -> None:
         schema["properties"]
     )
     network = schema["$defs"]["Network"]
-    assert set(network["properties"]) == {"mode", "plugin", "podcidr", "svccidr", "domain", "netMask"}
+    keys = {"mode", "plugin", "podcidr", "svccidr", "domain", "netMask", "blockMetadata"}
+    assert set(network["properties"]) == keys
     assert all(item.get("description") for item in network["properties"].values())
     assert "kubeadmToken" in schema["$defs"]["Kubernetes"]["properties"]
     assert schema["properties"]["quorumLoss"] == {"$ref": "#/$defs/QuorumLossPolicy"}

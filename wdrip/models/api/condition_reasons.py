@@ -158,5 +158,6 @@ CLUSTER_REASONS = (
     Reason.ROTATION_WAITING,
     Reason.ROTATION_INTERRUPTED,
     Reason.CREDENTIALS_OUTDATED,
+    Reason.POLICIES_NOT_ENFORCED,
 )
 """Reported only by the workflow: they concern no object, or occur while no status can be written."""

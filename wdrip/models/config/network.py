@@ -89,9 +89,10 @@ class Network(StoredDocument):
     block_metadata: Annotated[bool, Strict()] | None = Field(
         default=None,
         alias="blockMetadata",
-        description="Keep pods from the [metadata service](docs/reference/clusters/networks.md#the-metadata-"
-        "service), and so from the machines' RAM roles. Pods in the host's network still reach it. On for a "
-        "new cluster with wdrip's pod network.",
+        description="Keep pods from the "
+        "[metadata service](docs/reference/clusters/networks.md#the-metadata-service), and so from the "
+        "machines' RAM roles. Pods in the host's network still reach it. On for a new cluster with wdrip's "
+        "pod network.",
     )
 
     @property

@@ -1,10 +1,8 @@
 """A cluster of an earlier release is rolled out to this code, which manages and recovers it."""
 
-import json
-import re
-import subprocess
-import sys
-from contextlib import ExitStack, contextmanager
+# ruff: noqa: F811 - the arguments are imported fixtures
+
+from contextlib import ExitStack
 from typing import NamedTuple
 
 import pytest
@@ -12,12 +10,11 @@ import pytest
 from tests.advice.follow import find_arguments
 from tests.contract.releases import REPOSITORY, unpack
 from tests.e2e.conftest import ExampleConfig
-from tests.e2e.host import traces
 from tests.e2e.leftovers import assert_nothing_left, machines
 from tests.e2e.live_cluster import JOINED_SECONDS, POOL, LiveCluster
 from tests.e2e.recording import await_recorded
 from tests.e2e.serving import WEB, reach_by_name
-from tests.e2e.stack import Output, Stack, transcribe
+from tests.e2e.two_versions import CLUSTER, Version, own_stack  # noqa: F401 - a fixture
 from tests.world.examples import with_version
 from wdrip import __version__
 from wdrip.clients.oss import Bucket
@@ -28,84 +25,7 @@ from wdrip.store.deltas import decode_lineage, list_deltas
 
 pytestmark = [pytest.mark.machines, pytest.mark.long, pytest.mark.timeout(2400)]
 
-CLUSTER = "released"
 SHOP = ("--namespace", "shop")
-
-
-@pytest.fixture
-def own_stack(tmp_path):
-    """A stack without a worker. It is not shared: a rollout moves every cluster of the namespace."""
-    stack = Stack(tmp_path)
-    try:
-        # A rollout goes to a version that Temporal saw later, so it must not see this code's yet.
-        stack.environment["WDRIP_BUILD_ID"] = "setup"
-        stack.wdrip("up")
-        del stack.environment["WDRIP_BUILD_ID"]
-        stack.kill("worker")
-        yield stack
-    finally:
-        stack.wdrip("down", "--yes")
-        assert traces(stack) == []
-
-
-class Version:
-    """The command and the worker of one checkout, used against a stack."""
-
-    def __init__(self, stack, code):
-        self._stack = stack
-        self._options = {"cwd": code, "env": {**stack.environment, "PYTHONPATH": str(code)}}
-
-    def wdrip(self, *arguments):
-        command = [sys.executable, "-m", "starters", *arguments]
-        done = subprocess.run(
-            command, capture_output=True, text=True, check=False, timeout=900, **self._options
-        )
-        assert done.returncode == 0, f"{arguments}: exit code {done.returncode}\n{done.stdout}\n{done.stderr}"
-        transcribe(arguments, Output(done.stdout, done.stderr), done.returncode)
-        return done.stdout
-
-    def json(self, *arguments):
-        return json.loads(self.wdrip(*arguments, "-o", "json"))
-
-    def versions(self):
-        return {item["version"]: item for item in self.json("rollout", "status")["items"]}
-
-    @contextmanager
-    def worker(self):
-        """Run a worker, and yield its build id once Temporal lists it."""
-        with (self._stack.home / "workers.log").open("ab") as log:
-            process = subprocess.Popen(
-                [sys.executable, "-m", "worker"], stdout=log, stderr=log, **self._options
-            )
-
-        def builds():
-            return [
-                build
-                for build, version in self.versions().items()
-                if any(re.match(rf"{process.pid}@", identity) for identity in version["workers"])
-            ]
-
-        try:
-            self._stack.until(builds, 120, "the worker to poll")
-            yield builds()[0]
-        finally:
-            process.terminate()
-            process.wait(120)
-
-    def move_cluster(self, build, *command):
-        """Run a command of `wdrip rollout`, and wait until the cluster is on that build."""
-        self.wdrip("rollout", *command)
-        self._stack.until(lambda: self.versions()[build]["clusters"] == [CLUSTER], 360, f"a move to {build}")
-
-    def scale_pool(self, kubeconfig, replicas):
-        def is_scaled():
-            pool = self._stack.kubectl(kubeconfig, "get", "nodepool", "default-nodepool", "-o", "json")
-            status = json.loads(pool).get("status", {})
-            return status.get("replicas") == status.get("readyReplicas") == replicas
-
-        self._stack.kubectl(kubeconfig, "scale", "nodepool", "default-nodepool", f"--replicas={replicas}")
-        self._stack.until(is_scaled, 2 * JOINED_SECONDS, f"{replicas} worker nodes")
-        self.wdrip("status", CLUSTER, "--wait", "--timeout", "600")
 
 
 def assert_no_rollback(stack):

@@ -11,7 +11,7 @@ from tests.e2e.live_cluster import JOINED_SECONDS, POOL, LiveCluster
 from tests.e2e.protections import UNAUTHORIZED, assert_no_token, assert_protected, read_kubelet_configuration
 from tests.e2e.rotating import create_secret, request_with_token
 from tests.e2e.serving import lose_and_recover
-from tests.e2e.test_released import CLUSTER, Version, own_stack  # noqa: F401 - a fixture
+from tests.e2e.two_versions import CLUSTER, Version, own_stack  # noqa: F401 - a fixture
 from tests.world.examples import with_version
 from wdrip import names
 from wdrip.package import NEWEST_VERSION

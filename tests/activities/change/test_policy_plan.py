@@ -4,7 +4,7 @@ from contextlib import nullcontext
 
 import pytest
 
-from tests.activities.change.test_plan import Plan, cloud, plan  # noqa: F401 - fixtures
+from tests.activities.change.planned import Plan, cloud, plan  # noqa: F401 - fixtures
 from tests.activities.scripted import ScriptedCloud
 from tests.wdrip.planning.change.clusters import V36
 from wdrip import names

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.activities.change.test_plan import cloud, plan  # noqa: F401 - fixtures
+from tests.activities.change.planned import cloud, plan  # noqa: F401 - fixtures
 from wdrip.errors import InvalidInput
 
 # ruff: noqa: F811 - the imported fixtures are arguments

@@ -3,21 +3,18 @@
 import asyncio
 import json
 import sys
-from pathlib import Path
 
 import oss2
 import pytest
-from temporalio.testing import ActivityEnvironment
 
 import worker
-from activities.create.validation import Validation
-from activities.support.clients import ConfiguredClients
 from localcloud.ros.permissions import PUBLISHED_ACTIONS
 from starters import doctor
 from tests.existing_vpc import ExistingVpc
 from tests.localcloud.running import STRANGER, wait_until
 from tests.policies import previous_policy
 from tests.starters.doctor.conftest import ARM, NO_CLB, NO_NAT, SOLD_OUT
+from tests.starters.doctor.validation import read_config, validate
 from tests.world.examples import example_config
 from tests.world.existing import add_running_cluster
 from tests.world.world import World
@@ -28,22 +25,9 @@ from wdrip.clients.ros import RosClient
 from wdrip.errors import InvalidInput, PermanentError
 from wdrip.infrastructure import template
 from wdrip.models.api.stored_objects import StoredObjects
-from wdrip.models.cluster.requests import CreateRequest
-from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.provider import WdripConfig
 
 pytestmark = pytest.mark.slow
-
-
-def read_config(file):
-    return ClusterConfig.from_yaml(Path(file).read_text()).without_token()
-
-
-def validate(file):
-    """What the worker does with a request to create."""
-    request = CreateRequest(config=read_config(file), provider="alibaba.acme")
-    validation = Validation(ConfiguredClients(WdripConfig.load().environment))
-    return ActivityEnvironment().run(validation.validate_cluster, request)
 
 
 def statuses(checks, status):

@@ -5,7 +5,7 @@ import pytest
 
 from starters import bootstrap, create
 from tests.policies import policy_for, previous_policy
-from tests.starters.doctor.test_doctor import validate
+from tests.starters.doctor.validation import validate
 from wdrip.clients.credentials.policy import least_policy
 from wdrip.errors import InvalidInput
 from wdrip.models.config.backup_policy import BackupPolicy

@@ -31,7 +31,7 @@ _SHELL_LITERAL = re.compile(
 def is_written_by_program(source: str) -> bool:
     """True if the file is exactly what a YAML library writes, which wraps long values after 80 columns.
 
-    A library would lay a person's file out differently, and would put its short joined lines into one.
+    A library would lay a user's file out differently, and would put its short joined lines into one.
     """
     text = source.replace("\r\n", "\n").strip()
     with suppress(yaml.YAMLError):

@@ -10,6 +10,7 @@ from activities.change.actions.manifests import plan_manifests
 from activities.change.local_data import with_local_data
 from activities.change.preflight.run import check_rollback, run_preflight
 from activities.create.validation import require_size
+from activities.machine.bootstrap import find_trusted_package
 from activities.machine.etcd_members import read_members
 from activities.machine.lookup import machines_in_service
 from activities.machine.references import require_references
@@ -17,7 +18,7 @@ from activities.rotation.plan import plan_rotation_request
 from activities.store.index import read_stored_objects
 from activities.store.memory import read_memory
 from activities.store.node_setups import add_setups
-from activities.store.packages import find_package, read_package_index
+from activities.store.packages import read_package_index
 from activities.store.records import read_record
 from activities.store.secrets import read_bundle
 from activities.support import clock
@@ -124,7 +125,7 @@ def _plan_forward(
         request,
         packages,
         provider.version_policy,
-        find_software=lambda: find_package(record, bucket),
+        find_software=lambda: find_trusted_package(clients, record),
         has_outdated_masters=bool(list_outdated_masters(record, machines)),
         has_outdated_workers=has_worker_of_other_version(record, machines),
     )

@@ -187,6 +187,8 @@ def find_policy_package(clients: Clients, record: ClusterRecord) -> PackageEntry
         raise PermanentError(
             f"addons.networkPolicy: {NO_POLICY_IMAGE}", remedy=suggest_upload(record.kubernetes_version)
         )
+    if package != record.software:
+        _require_trusted(clients, record, [package])
     return find_trusted_package(clients, record, package)
 
 
@@ -207,7 +209,10 @@ def install_addons(clients: Clients, task: NodeTask, addons: Sequence[AddonEntry
 def find_trusted_package(
     clients: Clients, record: ClusterRecord, package: PackageEntry | None = None
 ) -> PackageEntry:
-    """Find the package (by default the masters') in the bucket, and verify it with `require_trusted`."""
+    """Find the package (by default the masters') in the bucket, and verify it with `require_trusted`.
+
+    package: one that the record names, or that has been verified. It vouches for itself.
+    """
     if package is not None:
         record = record.model_copy(update={"software": package, "package": package.name})
     entry = find_package(record, clients.bucket(record.provider))

@@ -27,6 +27,7 @@ from wdrip.models.api.stored_objects import StoredObject, StoredObjects
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.planning.create.addons import DNS, PROXY, replace_images
 from wdrip.planning.recovery.sizes import SizeChanges, plan_sizes
+from wdrip.store.keys.package_hashes import list_hashes, read_trusted
 
 
 class RecoveryAddons(ActivityGroup):
@@ -60,8 +61,10 @@ class RecoveryAddons(ActivityGroup):
         the package was deleted, only the version of kube-proxy is known."""
         package = source.software
         if package is None:
-            packages = read_package_index(self._clients.bucket(provider)).packages
-            package = next((entry for entry in packages if entry.name == source.package), None)
+            bucket = self._clients.bucket(provider)
+            trusted = set(read_trusted(self._clients.provider(provider), bucket))
+            named = (entry for entry in read_package_index(bucket).packages if entry.name == source.package)
+            package = next((entry for entry in named if set(list_hashes(entry)) <= trusted), None)
         if package is None:
             return [{PROXY: (source.actual or source.asked).kubernetes}]
         all_versions = [entry.versions for entry in (package, source.worker_software) if entry]

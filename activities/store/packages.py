@@ -11,7 +11,7 @@ from wdrip.errors import PermanentError
 from wdrip.models.base.stored import NotUnderstoodError, read_stored
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.package import REBUILD_INDEX, AddonEntry, PackageEntry, PackageIndex, PackageManifest
-from wdrip.store.keys.package_hashes import package_hash, read_signed, read_trusted
+from wdrip.store.keys.package_hashes import list_hashes, package_hash, read_signed, read_trusted
 
 
 def read_package_index(bucket: Bucket) -> PackageIndex:
@@ -79,7 +79,7 @@ def hashes_to_pin(clients: Clients, record: ClusterRecord) -> tuple[str, ...]:
         entries += _find_parts(bucket, package, package.worker_key, package.images_key)
     if record.software:
         entries.append(record.software)
-    return tuple(sorted(set(map(package_hash, entries)).intersection(trusted)))
+    return tuple(sorted({item for entry in entries for item in list_hashes(entry)}.intersection(trusted)))
 
 
 def read_pinned_hashes(clients: Clients, record: ClusterRecord) -> tuple[str, ...] | None:

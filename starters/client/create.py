@@ -24,7 +24,7 @@ from wdrip.planning.create.versions import choose_build, list_addon_builds
 from wdrip.security.encryption import encrypt_object
 from wdrip.security.key_file import LOSS, is_missing
 from wdrip.store.keys.master_key import ensure_key, require_key, resolve_key_index
-from wdrip.store.keys.package_hashes import package_hash, read_trusted
+from wdrip.store.keys.package_hashes import list_hashes, read_trusted
 from wdrip.store.public_access import require_private, require_private_copies
 from wdrip.store.second_copies import require_second_bucket
 
@@ -103,7 +103,7 @@ def plan_builds(
 
     def is_usable(entry: PackageEntry | AddonEntry) -> bool:
         # An upload may have been interrupted before the package was signed.
-        return package_hash(entry) in trusted
+        return set(list_hashes(entry)) <= set(trusted)
 
     version = choose_build(config, list(filter(is_usable, index.packages)), provider.version_policy)
     if version and minor(etcd := companions(version).etcd) != minor(config.etcd.version):

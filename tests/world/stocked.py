@@ -10,7 +10,7 @@ from wdrip.clients.oss import Bucket
 from wdrip.models.config.provider import Provider
 from wdrip.models.package import AddonEntry, PackageEntry, PackageIndex, PackageVersions
 from wdrip.security.encryption import encrypt_object, load_key
-from wdrip.store.keys.package_hashes import package_hash
+from wdrip.store.keys.package_hashes import list_hashes
 
 PACKAGE = PackageEntry(
     name="kubernetes-v1.20.2-linux-amd64",
@@ -39,7 +39,7 @@ def stock(cloud: MemoryCloud) -> MemoryCloud:
 
 def sign(provider: Provider, bucket: Bucket, *entries: PackageEntry | AddonEntry) -> None:
     """Make these the bucket's signed packages. Unlike an upload, it does not tie the bucket to the key."""
-    content = json.dumps({"packages": [package_hash(entry) for entry in entries]}).encode()
+    content = json.dumps({"packages": [item for entry in entries for item in list_hashes(entry)]}).encode()
     bucket.put(
         names.PACKAGE_HASHES_KEY, encrypt_object(content, load_key(provider), names.PACKAGE_HASHES_KEY)
     )

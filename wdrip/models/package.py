@@ -44,7 +44,7 @@ def _require_plain(text: str) -> str:
 
 
 _Plain = Annotated[str, AfterValidator(_require_plain)]
-"""A value of the index that machines get. Only a package's name and hash are signed, so it may be forged."""
+"""A value of the index that machines get. It may be forged until the package has been verified."""
 
 
 class PackageVersions(Stored):

@@ -7,6 +7,7 @@ import pytest
 from tests.activities.change.planned import Plan, cloud, plan  # noqa: F401 - fixtures
 from tests.activities.scripted import ScriptedCloud
 from tests.wdrip.planning.change.clusters import V36
+from tests.world.stocked import sign
 from wdrip import names
 from wdrip.errors import InvalidInput
 from wdrip.models.package import PackageIndex
@@ -29,6 +30,7 @@ def test_an_upload_lets_the_plan_enforce_policies(
     again = V36.model_copy(update={"key": "again.tar.gz", "has_policy_image": True})
     cloud.oss.objects[again.key] = b"software"
     cloud.oss.objects[names.PACKAGE_INDEX_KEY] = PackageIndex(packages=[again]).model_dump_json().encode()
+    sign(cloud.provider(""), cloud.oss, V36, again)
 
     for planned in (plan({"addons.networkPolicy": True}), plan(safe_defaults=True)):
         assert "addons.networkPolicy" in [difference.field for difference in planned.differences]

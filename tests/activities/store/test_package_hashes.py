@@ -1,5 +1,6 @@
 """Somebody who can write to the bucket, but has no key, cannot choose what machines install."""
 
+import json
 from dataclasses import replace
 from types import SimpleNamespace
 
@@ -8,6 +9,7 @@ import pytest
 from activities.create.checklist import require_software
 from activities.create.first_master import Bootstrap
 from activities.create.secrets import Secrets
+from activities.machine.bootstrap import find_policy_package, find_trusted_package
 from activities.recovery.identity import RecoveryIdentity
 from activities.tasks import NodeTask, SecretsTask
 from starters import build
@@ -16,7 +18,13 @@ from tests.world.stocked import PACKAGE, sign
 from wdrip import names
 from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.package import PackageIndex
-from wdrip.store.keys.package_hashes import package_hash, require_trusted, sign_package
+from wdrip.security.encryption import encrypt_object, load_key
+from wdrip.store.keys.package_hashes import (
+    package_hash,
+    require_trusted,
+    sign_existing_packages,
+    sign_package,
+)
 
 OTHER = PACKAGE.model_copy(update={"sha256": "cd" * 32})
 REFUSED = r"^package: .*not signed with your encryption key.*wdrip build --upload --kubernetes 1\.20\.2"
@@ -24,6 +32,16 @@ REFUSED = r"^package: .*not signed with your encryption key.*wdrip build --uploa
 
 def put_in_index(cloud, entry):
     cloud.oss.objects[names.PACKAGE_INDEX_KEY] = PackageIndex(packages=[entry]).model_dump_json().encode()
+
+
+def with_versions(**versions):
+    return PACKAGE.model_copy(update={"versions": PACKAGE.versions.model_copy(update=versions)})
+
+
+def sign_as_0_6_0(cloud, provider, *entries):
+    """Write the list as wdrip 0.6.0 did, which signed no versions."""
+    content, key = json.dumps({"packages": list(map(package_hash, entries))}), names.PACKAGE_HASHES_KEY
+    cloud.oss.objects[key] = encrypt_object(content.encode(), load_key(provider), key)
 
 
 @pytest.fixture
@@ -132,3 +150,56 @@ def test_a_cluster_trusts_its_own_packages_after_it_got_anothers_backup(recovery
         RecoveryIdentity(recovery.cloud).stage_identity, recovery.task(recovery.back_up(of=recovery.old))
     )
     assert recovery.opened(names.staged_secrets_key("c1", ATTEMPT)).packages == pinned
+
+
+@pytest.mark.usefixtures("created")
+@pytest.mark.parametrize(
+    "forged",
+    [
+        with_versions(coredns="1.0.0"),
+        with_versions(kubernetes="1.20.4"),
+        PACKAGE.model_copy(update={"has_policy_image": True}),
+    ],
+)
+def test_a_signed_package_is_refused_with_other_versions_in_the_index(cloud, provider, record, forged):
+    put_in_index(cloud, forged)
+    with pytest.raises(InvalidInput, match="not signed with your encryption key"):
+        require_software(record.config, provider, cloud.oss)
+    with pytest.raises(InvalidInput, match="not signed with your encryption key"):
+        find_trusted_package(cloud, record)
+
+
+@pytest.mark.parametrize("first", ["move", "upload"])
+def test_the_versions_of_a_package_of_0_6_0_are_signed_as_they_are(cloud, provider, record, first):
+    sign_as_0_6_0(cloud, provider, PACKAGE)
+    assert require_software(record.config, provider, cloud.oss).package == PACKAGE
+    if first == "move":
+        sign_existing_packages(provider, cloud.oss)
+    else:
+        sign_package(provider, cloud.oss, OTHER)
+    assert require_software(record.config, provider, cloud.oss).package == PACKAGE
+    put_in_index(cloud, with_versions(coredns="1.0.0"))
+    sign_existing_packages(provider, cloud.oss)
+    with pytest.raises(InvalidInput, match=REFUSED):
+        require_software(record.config, provider, cloud.oss)
+
+
+def test_a_cluster_of_0_6_0_keeps_the_versions_in_its_record_when_the_list_is_lost(cloud, provider):
+    del cloud.oss.objects[names.PACKAGE_HASHES_KEY]
+    pinned = [package_hash(PACKAGE)]
+    require_trusted(provider, cloud.oss, [PACKAGE], pinned, PACKAGE)
+    with pytest.raises(InvalidInput, match=REFUSED):
+        require_trusted(provider, cloud.oss, [with_versions(coredns="1.0.0")], pinned, PACKAGE)
+
+
+def test_the_image_for_network_policies_comes_only_from_a_signed_package(cloud, provider, record):
+    config = record.config.model_copy(
+        update={"addons": record.config.addons.model_copy(update={"network_policy": True})}
+    )
+    old = record.model_copy(update={"config": config, "software": PACKAGE})
+    source = OTHER.model_copy(update={"has_policy_image": True})
+    put_in_index(cloud, source)
+    with pytest.raises(InvalidInput, match=REFUSED):
+        find_policy_package(cloud, old)
+    sign_package(provider, cloud.oss, source)
+    assert find_policy_package(cloud, old) == source

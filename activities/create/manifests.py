@@ -3,7 +3,7 @@
 import base64
 import gzip
 import time
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from datetime import UTC, datetime
 
 from temporalio import activity
@@ -13,14 +13,12 @@ from activities.support.waiting import Pending, deadline, pause
 from wdrip import names
 from wdrip.clients.errors import NotFoundError
 from wdrip.clients.kubernetes.api import ClusterApi
-from wdrip.errors import PermanentError, TemporaryError, WdripError
+from wdrip.errors import PermanentError, TemporaryError, UnreachableError, WdripError
 from wdrip.models.change_state.manifests import Inventory
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.manifests import Manifest, unpack_manifests
-from wdrip.planning.change.manifests import (
-    digest_of,
-    select_changed,
-)
+from wdrip.planning.change.inherited_objects import Comparison, keep_edits, list_changed_fields
+from wdrip.planning.change.manifests import digest_of, select_changed
 from wdrip.security.encryption import decrypt_object, load_key
 
 MAX_STALL_SECONDS = 60.0
@@ -53,16 +51,40 @@ def read_inventory(api: ClusterApi) -> Inventory:
         return Inventory()
 
 
+def compare_inherited(api: ClusterApi, manifest: Manifest) -> Comparison:
+    """Find out by a dry run what `apply_changed` would do to an inherited object."""
+    if (live := api.find_applied(manifest.content)) is None:
+        return Comparison(exists=False)
+    merged, kept = keep_edits(manifest.content, live, _FIELD_MANAGER, api.minor_version)
+    try:
+        result = api.apply_without_force(merged, _FIELD_MANAGER, dry_run=True)
+    except UnreachableError:
+        raise
+    except WdripError:
+        # It may need another object of the files. If it is invalid, the stage reports why.
+        return Comparison(exists=True, changed=("unknown fields, because a dry run failed",), kept=kept)
+    return Comparison(exists=True, changed=tuple(list_changed_fields(live, result)), kept=kept)
+
+
 def apply_changed(
-    api: ClusterApi, objects: Mapping[str, Manifest], inventory: Inventory, upload: str = ""
+    api: ClusterApi,
+    objects: Mapping[str, Manifest],
+    inventory: Inventory,
+    upload: str = "",
+    inherited: Collection[str] = (),
 ) -> list[str]:
-    """Apply the objects that differ from the inventory, and update it. Return messages on the failures."""
-    rejected = _apply_all(api, select_changed(objects, inventory))
+    """Apply the objects that differ from the inventory, and update it. Return messages on the failures.
+
+    inherited: the objects that keep their edits in the cluster, because their files may be unchanged.
+    """
+    rejected = _apply_all(api, select_changed(objects, inventory), inherited)
     failures = [f"{objects[name].description}: {why}" for name, why in list(rejected.items())[:_MAX_LISTED]]
     if len(rejected) > _MAX_LISTED:
         failures.append(f"and {len(rejected) - _MAX_LISTED} more")
     digests = {name: "" if name in rejected else digest_of(manifest) for name, manifest in objects.items()}
-    content = Inventory(digests=digests, upload=upload, failures=failures).model_dump_json().encode()
+    still_inherited = [name for name in rejected if name in inherited]
+    inventory = Inventory(digests=digests, inherited=still_inherited, upload=upload, failures=failures)
+    content = inventory.model_dump_json().encode()
     secret = {
         "apiVersion": "v1",
         "kind": "Secret",
@@ -77,7 +99,9 @@ def apply_changed(
     return failures
 
 
-def _apply_all(api: ClusterApi, objects: Mapping[str, Manifest]) -> dict[str, str]:
+def _apply_all(
+    api: ClusterApi, objects: Mapping[str, Manifest], inherited: Collection[str]
+) -> dict[str, str]:
     """Apply the objects in rounds, because some depend on others. Return why each of the others failed."""
     rejected: dict[str, str] = {}
     waiting = list(objects)
@@ -86,7 +110,7 @@ def _apply_all(api: ClusterApi, objects: Mapping[str, Manifest]) -> dict[str, st
         failed = {}
         for name in waiting:
             try:
-                api.apply(objects[name].content, _FIELD_MANAGER)
+                _apply(api, objects[name], keeps_edits=name in inherited)
             except (NotFoundError, TemporaryError) as error:
                 failed[name] = _describe_error(objects[name], error)
             except PermanentError as error:
@@ -103,6 +127,14 @@ def _apply_all(api: ClusterApi, objects: Mapping[str, Manifest]) -> dict[str, st
             activity.heartbeat(Pending(seen=f"{len(waiting)} left, waiting for {first}"))
             pause(_RETRY_SECONDS)
     return rejected
+
+
+def _apply(api: ClusterApi, manifest: Manifest, *, keeps_edits: bool) -> None:
+    if keeps_edits and (live := api.find_applied(manifest.content)):
+        merged, _ = keep_edits(manifest.content, live, _FIELD_MANAGER, api.minor_version)
+        api.apply_without_force(merged, _FIELD_MANAGER)
+    else:
+        api.apply(manifest.content, _FIELD_MANAGER)
 
 
 def _describe_error(manifest: Manifest, error: WdripError) -> str:

@@ -15,6 +15,7 @@ from temporalio.testing import ActivityEnvironment
 from activities.change.actions import addons
 from activities.change.steps import ACTIONS
 from activities.create.first_master import kubeadm_input
+from activities.create.manifests import apply_changed, compare_inherited
 from tests.activities.change.actions.changes import AUDIT_POLICY, NEW, NOW, OLD, UPGRADE, during, running
 from tests.activities.recovery.recoveries import Recovery, secrets_of
 from tests.activities.scripted import ScriptedCloud
@@ -23,10 +24,13 @@ from tests.world.networks import config_with
 from wdrip import names
 from wdrip.errors import PermanentError
 from wdrip.models.change_state.change import StageKind
+from wdrip.models.change_state.manifests import Inventory
 from wdrip.models.change_state.template import Template, Transition
 from wdrip.models.cluster.record import ClusterRecord, MachineRecord, Phase, Versions
+from wdrip.models.config.manifests import Manifest
 from wdrip.nodes.kubeadm import init_config
 from wdrip.package import NEWEST_VERSION
+from wdrip.planning.change.inherited_objects import Comparison
 from wdrip.store.keys.master_key import ensure_key
 
 pytestmark = [pytest.mark.machines, pytest.mark.long, pytest.mark.timeout(600)]
@@ -193,3 +197,31 @@ def test_optional_add_ons_come_and_go_and_a_users_objects_stay(plane, cluster, m
     plane.kubectl("create", "secret", "generic", "metrics-server", *SYSTEM)
     assert switch() == ["Secret metrics-server was not deleted, because wdrip did not create it"]
     assert list_objects() - before == {"secret/metrics-server", "serviceaccount/metrics-server"}
+
+
+def test_an_edit_of_a_manifest_of_an_earlier_release_arrives_and_keeps_the_edits_of_kubectl(cluster, plane):
+    def web(image):
+        labels, container = (
+            {"app": "web"},
+            {"name": "web", "image": image, "env": [{"name": "A", "value": "1"}]},
+        )
+        template = {"metadata": {"labels": labels}, "spec": {"containers": [container]}}
+        spec = {"replicas": 1, "paused": True, "selector": {"matchLabels": labels}, "template": template}
+        content = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"}, "spec": spec}
+        return Manifest(file="web.yaml", content=content)
+
+    with plane.open_api() as api:
+        assert compare_inherited(api, web("old")) == Comparison(exists=False)
+        api.apply(web("old").content, "wdrip-manifests")
+        plane.kubectl("scale", "deployment", "web", "--replicas=3")
+        plane.kubectl("set", "env", "deployment/web", "A=2")
+
+        container = "spec.template.spec.containers[0]"
+        kept = ("spec.replicas", f"{container}.env[0].value")
+        assert compare_inherited(api, web("old")) == Comparison(True, (), kept)
+        assert compare_inherited(api, web("new")) == Comparison(True, (f"{container}.image",), kept)
+        assert cluster.run(apply_changed, api, {"web": web("new")}, Inventory(), "", ["web"]) == []
+
+    spec = plane.get("deployment", "web")["spec"]
+    (found,) = spec["template"]["spec"]["containers"]
+    assert (spec["replicas"], found["image"], found["env"][0]["value"]) == (3, "new", "2")

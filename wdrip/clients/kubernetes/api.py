@@ -16,7 +16,7 @@ from wdrip.clients.errors import (
     translate_errors,
 )
 from wdrip.clients.kubernetes.objects.nodes import FIELD_MANAGER, node_state
-from wdrip.clients.kubernetes.transport import METADATA, REQUEST_SECONDS, ApiTransport, Json
+from wdrip.clients.kubernetes.transport import METADATA, REQUEST_SECONDS, ApiTransport, Json, parse_object
 from wdrip.errors import UnreachableError, WdripError
 from wdrip.models.api.resources import API_VERSION, MASTER_SET_NAME, adapt_to_server
 from wdrip.models.observation.cluster import NodeState
@@ -163,12 +163,25 @@ class ClusterApi(ApiTransport):
         Fields that the same manager applied before and that the manifest lacks are removed.
         Raises NotFoundError when the API server does not serve its kind, or its namespace does not exist.
         """
+        self._apply(manifest, f"fieldManager={manager}&force=true")
+
+    def apply_without_force(self, manifest: Json, manager: str, *, dry_run: bool = False) -> Json:
+        """Like `apply`, and return the object. Raises ConflictError instead of changing others' fields."""
+        text = self._apply(manifest, f"fieldManager={manager}{'&dryRun=All' if dry_run else ''}")
+        return parse_object(text, f"apply {manifest['kind']} {manifest['metadata']['name']}")
+
+    def find_applied(self, manifest: Json) -> Json | None:
+        """Return the object that the manifest describes; None if it or its kind does not exist."""
+        action = f"read {manifest['kind']} {manifest['metadata']['name']}"
+        try:
+            return self._call("GET", self._discover_path(manifest, action), action)
+        except NotFoundError:
+            return None
+
+    def _apply(self, manifest: Json, query: str) -> str:
         action = f"apply {manifest['kind']} {manifest['metadata']['name']}"
-        path = self._discover_path(manifest, action)
-        query = f"fieldManager={manager}&force=true"
-        self._send(
-            "PATCH", f"{path}?{query}", action, json.dumps(_with_default_protocols(manifest)), kind=_APPLY
-        )
+        path, body = self._discover_path(manifest, action), json.dumps(_with_default_protocols(manifest))
+        return self._send("PATCH", f"{path}?{query}", action, body, kind=_APPLY)
 
     def _discover_path(self, manifest: Json, action: str) -> str:
         """Return the object's API path. Raises NotFoundError if its kind is not served."""

@@ -133,14 +133,7 @@ class ApiTransport:
     ) -> Json:
         """Send a request and return plain JSON. The client's model classes know only the API versions of
         their own release, and reject nulls that older servers send."""
-        text = self._send(method, path, action, body, accept, seconds)
-        try:
-            parsed = json.loads(text)
-        except (ValueError, RecursionError):
-            parsed = None
-        if not isinstance(parsed, dict):
-            raise UnreadableError(f"cannot {action}: not a valid API server response")
-        return parsed
+        return parse_object(self._send(method, path, action, body, accept, seconds), action)
 
     def _send(
         self,
@@ -176,6 +169,17 @@ class ApiTransport:
             if not 200 <= response.status < 300:
                 raise ApiException.from_response(http_resp=response, body=text, data=None)
         return text
+
+
+def parse_object(text: str, action: str) -> Json:
+    """Parse a response. Raises UnreadableError unless it is a JSON object."""
+    try:
+        parsed = json.loads(text)
+    except (ValueError, RecursionError):
+        parsed = None
+    if not isinstance(parsed, dict):
+        raise UnreadableError(f"cannot {action}: not a valid API server response")
+    return parsed
 
 
 def _read_body(response: "HTTPResponse", action: str) -> bytes:

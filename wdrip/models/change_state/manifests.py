@@ -25,6 +25,8 @@ class Inventory(Stored):
 
     digests: dict[str, str] = Field(default_factory=dict)
     """The digest of each listed object as it was last applied; empty if it has not been accepted."""
+    inherited: list[str] = Field(default_factory=list)
+    """The objects of untracked files that have not been accepted since."""
     upload: str = ""
     """Bucket key of the manifests that were applied last."""
     failures: list[str] = Field(default_factory=list)

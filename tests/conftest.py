@@ -2,6 +2,7 @@
 
 import gc
 import os
+import sys
 from datetime import timedelta
 
 import pytest
@@ -75,3 +76,10 @@ def pytest_sessionstart(session: pytest.Session) -> None:
     # pytest-xdist's workers leave it to the process that starts them.
     if not hasattr(session.config, "workerinput"):
         remove_abandoned()
+
+
+@pytest.fixture(autouse=True)
+def _without_cached_documents() -> None:
+    """A worker's copy of a memory outlives its object, and the simulated buckets all have the same name."""
+    if records := sys.modules.get("activities.store.records"):
+        records.DOCUMENTS._cache.clear()

@@ -1,6 +1,6 @@
 """Reading what runs on machines, and which data they hold."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 
 from activities.api.session import cluster_api
@@ -20,7 +20,8 @@ from wdrip.models.cluster.record import ClusterKey, ClusterRecord
 from wdrip.models.observation.cluster import NodeState
 from wdrip.models.observation.workload import LOST_VOLUMES, Workload
 from wdrip.models.reconcile.local_data import LocalVolume, NodeData
-from wdrip.planning.facts.local_data import recall_unreadable
+from wdrip.models.reconcile.memory import Memory
+from wdrip.planning.facts.local_data import mark_forgotten, recall_unreadable
 from wdrip.planning.facts.topology import instance_of
 from wdrip.planning.workloads.host_paths import find_directories
 from wdrip.planning.workloads.scheduling import group_by_node
@@ -74,14 +75,23 @@ def read_node_data(api: ClusterApi, node: str, remembered: Sequence[LocalVolume]
         return unreadable_data(error, remembered)
 
 
-def read_cluster_data(clients: Clients, record: ClusterRecord, nodes: Iterable[str]) -> dict[str, NodeData]:
+def recall_memory(clients: Clients, cluster: ClusterKey, nodes: Iterable[str], min_version: int) -> Memory:
+    """Read the memory. If its version is below `min_version`, it has forgotten the data on these Nodes."""
+    loaded = read_memory(clients, cluster)
+    is_lost = loaded.version < min_version and (loaded.document is None or not loaded.stored)
+    return mark_forgotten(loaded.memory, nodes) if is_lost else loaded.memory
+
+
+def read_cluster_data(
+    clients: Clients, record: ClusterRecord, nodes: Collection[str], memory_version: int = 0
+) -> dict[str, NodeData]:
     """Read the local data of many machines with a few lists, by Node name. The Nodes need not exist.
 
     If the cluster cannot be read, each machine has what was last seen on it, and may have more. Raises no
-    error of a client.
+    error of a client. memory_version: a version that the memory is known to have reached.
     """
     try:
-        memory = read_memory(clients, record.key).memory
+        memory = recall_memory(clients, record.key, nodes, memory_version)
     except WdripError as error:
         # Nothing else knows where a pod that is gone has left data.
         return dict.fromkeys(nodes, NodeData(unknown=str(error)))

@@ -32,7 +32,9 @@ class LocalDataConsent(ActivityGroup):
         machines = [to_machine_state(instance, task.record) for instance in instances]
         named = select_machines(task.record.name, machines, task.machines)
         lost = {one.instance_id for one in instances if one.tags.get(names.TAG_HELD) == NODE_LOST}
-        return read_losses(self._clients, task.record, named or machines, lost=lost)
+        return read_losses(
+            self._clients, task.record, named or machines, lost=lost, memory_version=task.memory_version
+        )
 
     @activity.defn(no_thread_cancel_exception=True)
     def release_machines(self, task: MachinesTask) -> None:
@@ -67,13 +69,14 @@ def read_losses(
     *,
     only_known: bool = False,
     lost: Collection[str] = (),
+    memory_version: int = 0,
 ) -> LocalData:
     """Return the local data that is lost with these machines.
 
     only_known: leave out the machines on which data merely cannot be ruled out.
     lost: the instance ids of the machines that are held because the cluster may have lost their data.
     """
-    data = read_cluster_data(clients, record, [machine.node_name for machine in machines])
+    data = read_cluster_data(clients, record, [machine.node_name for machine in machines], memory_version)
     for machine in machines:
         if machine.instance_id in lost and not data[machine.node_name].volumes:
             data[machine.node_name] = LOST_DATA

@@ -21,12 +21,12 @@ from wdrip import names
 from wdrip.errors import TemporaryError, WdripError
 from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord
-from wdrip.models.observation.cluster import Observed
+from wdrip.models.observation.cluster import ClusterObservation, Observed
 from wdrip.models.observation.workload import ScalingDecision
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.pause import Pause
-from wdrip.models.reconcile.stored_memory import StoredMemory
+from wdrip.models.reconcile.stored_memory import REWRITE_AFTER, StoredMemory
 from wdrip.planning.facts.blockers import (
     find_problems,
     observed_blockers,
@@ -36,7 +36,7 @@ from wdrip.planning.facts.blockers import (
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.credentials import forget_denied_attempts
 from wdrip.planning.facts.known_machines import retain_workers
-from wdrip.planning.facts.local_data import add_mounts, mark_restored
+from wdrip.planning.facts.local_data import add_mounts, mark_forgotten, mark_restored
 from wdrip.planning.facts.network_policies import policy_blockers
 from wdrip.planning.facts.symptoms import refresh_memory
 from wdrip.planning.facts.system_events import cloud_blockers
@@ -190,7 +190,7 @@ class PassContext:
         old, is_in_bucket, at = self.loaded.document, self.loaded.stored, self.observed.observation.at
         if old is not None and is_in_bucket and not old.is_due(memory, at):
             return old.version
-        version = max(old.version if old else 0, self.task.memory_version) + 1
+        version = max(self.loaded.version, self.task.memory_version) + 1
         document = StoredMemory(cluster_uid=self.record.uid, version=version, at=at, memory=memory)
         try:
             self.access.save_memory(self.task.cluster, document)
@@ -216,6 +216,11 @@ def begin_pass(access: Access, task: Task) -> PassContext:
     record, loaded = access.record(task.cluster), access.memory(task.cluster)
     previous = _prepare_memory(loaded, task, notes)
     observed = access.observe(record, previous)
+    if _has_lost_writes(loaded, task, observed.observation.at):
+        notes.append("the local data of pods that are gone is unknown, so no machine goes without consent")
+        previous = mark_forgotten(previous, _list_older_nodes(record, observed.observation, task.forget))
+        # The observation has the local data of the machines that this pass may remove.
+        observed = access.observe(record, previous)
     observation = observed.observation
     if not loaded.fresh:
         observation = observation.model_copy(update={"bucket_reachable": False})
@@ -250,6 +255,23 @@ def _prepare_memory(loaded: LoadedMemory, task: Task, notes: list[str]) -> Memor
     elif task.forget is Forget.MASTERS:
         memory = retain_workers(memory)
     return memory.record_new(task.attempts)
+
+
+def _has_lost_writes(loaded: LoadedMemory, task: Task, now: datetime) -> bool:
+    """True if the bucket once had a newer memory than the loaded one."""
+    if loaded.version >= task.memory_version:
+        return False
+    old = loaded.document
+    # A recent copy in the bucket is the late write of a cancelled activity, which has just observed the pods.
+    return old is None or not loaded.stored or now - old.at > 2 * REWRITE_AFTER
+
+
+def _list_older_nodes(record: ClusterRecord, observation: ClusterObservation, forget: Forget) -> list[str]:
+    """Return the Node names of all machines, except those that a recovery has just launched."""
+    machines = [*record.machines, *(machine.record for machine in observation.machines if machine.private_ip)]
+    if forget is not Forget.NOTHING:
+        machines = [one for one in machines if forget is Forget.MASTERS and one.role != names.ROLE_MASTER]
+    return [*(one.node_name for one in machines), *(one.node_name for one in observation.retired)]
 
 
 def _update_memory(previous: Memory, observed: Observed, record: ClusterRecord, task: Task) -> Memory:

@@ -2,8 +2,7 @@
 
 from collections.abc import Sequence
 
-from activities.machine.local_data import read_cluster_data, read_consent
-from activities.store.memory import read_memory
+from activities.machine.local_data import read_cluster_data, read_consent, recall_memory
 from activities.support.clients import Clients
 from wdrip.errors import WdripError
 from wdrip.models.cluster.record import ClusterRecord
@@ -30,13 +29,14 @@ def read_protected_data(
     """
     nodes = [machine.node_name for machine in machines]
     try:
-        memory = read_memory(clients, record.key).memory
+        # The first pass follows the create at once, so a missing memory was lost.
+        memory = recall_memory(clients, record.key, nodes, 1)
     except WdripError as error:
         # Nothing else knows where a pod that is gone has left data.
         unknown = NodeData(unknown=str(error))
         return {one.instance_id: unknown for one in machines if not may_destroy(one, unknown, None)}
     if live and nodes:
-        found = read_cluster_data(clients, record, nodes)
+        found = read_cluster_data(clients, record, nodes, 1)
     elif was_unreadable(plan):
         found = {node: recall_unreadable(memory, node) for node in nodes}
     else:

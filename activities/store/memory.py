@@ -21,7 +21,7 @@ class LoadedMemory:
     """The result of reading the memory. For `stored` and `fresh`, see `Document`."""
 
     document: StoredMemory | None
-    """None if the cluster has no memory yet."""
+    """None if the cluster has no memory yet, or has lost it."""
     stored: bool = True
     fresh: bool = True
 
@@ -29,9 +29,15 @@ class LoadedMemory:
     def memory(self) -> Memory:
         return self.document.memory if self.document else Memory()
 
+    @property
+    def version(self) -> int:
+        return self.document.version if self.document else 0
+
 
 def read_memory(clients: Clients, cluster: ClusterKey, *, overwrites: bool = False) -> LoadedMemory:
     """Read the cluster's memory. A truncated document, or another cluster's, counts as none.
+
+    If the bucket has lost it, this worker's last copy is returned, and the next pass stores that again.
 
     overwrites: the caller writes a new memory, so an unreadable one stops no healing. Only its local
         data is kept, which no observation could bring back.
@@ -39,7 +45,7 @@ def read_memory(clients: Clients, cluster: ClusterKey, *, overwrites: bool = Fal
     Raises TemporaryError if the bucket is unreachable, and PermanentError if the document is not understood.
     """
     key = names.memory_key(cluster.name)
-    raw = DOCUMENTS.read(clients.bucket(cluster.provider), key)
+    raw = DOCUMENTS.read(clients.bucket(cluster.provider), key, outlives_object=True)
     if raw.content is None:
         return LoadedMemory(None, raw.stored, raw.fresh)
     try:

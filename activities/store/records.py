@@ -50,9 +50,12 @@ class Documents:
         self._cache: OrderedDict[tuple[str, str], Document] = OrderedDict()
         self._lock = Lock()
 
-    def read(self, bucket: Bucket, key: str) -> Document:
+    def read(self, bucket: Bucket, key: str, *, outlives_object: bool = False) -> Document:
         """Return the document. Without a cached copy, raises TemporaryError if the bucket is unreachable, and
-        PermanentError if it rejects the request."""
+        PermanentError if it rejects the request.
+
+        outlives_object: if the object is gone or not authentic, return the cached copy as not `stored`.
+        """
         cache_key = (bucket.name, key)
         cached = self._get(cache_key)
         try:
@@ -66,6 +69,9 @@ class Documents:
             return replace(cached, fresh=False)
         if cached is not None and current.etag == cached.etag:
             return self._retry_write(bucket, key, cached)
+        if outlives_object and current.content is None and cached is not None:
+            # A read does not write it again, because the cluster may have been deleted.
+            return replace(cached, stored=False)
         return self._put(cache_key, Document(current.etag, current.content))
 
     def is_stored(self, bucket: Bucket, key: str) -> bool:

@@ -101,7 +101,7 @@ async def request_delete(
     """
     if record is None:
         return await _update(client, name, DELETE, (request,))
-    state = ClusterState(cluster=name, record=record, bucket=request.bucket)
+    state = ClusterState.of_record(record, request.bucket)
     return await _update_with_start(client, DELETE, request, state, Accepted)
 
 
@@ -257,7 +257,7 @@ async def _update_from_record(
     client: Client, update: str, request: ClusterRef, record: ClusterRecord, answer_type: type[Answer]
 ) -> Answer:
     """Send an update; if the cluster's workflow is gone, start it from the index entry."""
-    state = ClusterState(cluster=record.name, record=record, bucket=request.bucket)
+    state = ClusterState.of_record(record, request.bucket)
     return await _update_with_start(client, update, request, state, answer_type)
 
 

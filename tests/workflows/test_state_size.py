@@ -15,6 +15,8 @@ from tests.world.stage import Stage
 from tests.world.world import Fault
 from wdrip.models.base.text import MAX_TEXT_LENGTH
 from wdrip.models.cluster.operation import MAX_OPERATIONS, Operations
+from wdrip.models.cluster.record import Phase
+from wdrip.models.cluster.revision import Revision
 from wdrip.models.reconcile.decision import Act, Wait
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import MASTERS, Outcome
@@ -129,3 +131,11 @@ async def test_long_join_errors_are_shortened_and_the_cluster_can_be_deleted(
     assert max(len(str(MessageToDict(event))) for event in events) < 32_000
     await stage.delete()
     assert "deleted" in await stage.result()
+
+
+@pytest.mark.parametrize(
+    ("phase", "revision", "version"), [(Phase.RUNNING, 4, 1), (Phase.RUNNING, 0, 0), (Phase.CREATING, 4, 0)]
+)
+def test_an_adopted_cluster_is_expected_to_have_a_memory_unless_it_is_old_or_new(phase, revision, version):
+    adopted = record([]).model_copy(update={"phase": phase, "revision": Revision(number=revision)})
+    assert ClusterState.of_record(adopted, "bucket").reconcile.memory_version == version

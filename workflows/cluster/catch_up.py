@@ -96,6 +96,7 @@ async def make_next_state(cluster: ManagedCluster) -> ClusterState:
     state = ClusterState(
         cluster=cluster.name, record=cluster.record, bucket=cluster.state.bucket, behind=cluster.state.behind
     )
+    state.reconcile.memory_version = cluster.state.reconcile.memory_version
     with suppress(TimeoutError):
         await workflow.wait_condition(workflow.all_handlers_finished, timeout=_HANDLERS_DEADLINE)
     return state

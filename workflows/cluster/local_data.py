@@ -32,7 +32,8 @@ async def read(cluster: ManagedCluster, machines: Sequence[str] = ()) -> LocalDa
     # In any other phase, the cluster has never been handed to a user, or its delete was accepted before.
     if not machines and cluster.record.phase not in (Phase.RUNNING, Phase.RECOVERING):
         return LocalData()
-    task = MachinesTask(record=cluster.record, machines=list(machines))
+    version = cluster.state.reconcile.memory_version
+    task = MachinesTask(record=cluster.record, machines=list(machines), memory_version=version)
     try:
         return await run_check(LocalDataConsent.read_local_data, task, "Read the local data", _READ_DEADLINE)
     except FailureError as error:

@@ -212,6 +212,14 @@ class ClusterState(BaseModel):
     unwritten: SizesTask | None = None
     """Sizes that a recovery must still write. Until then, nothing acts on the restored objects."""
 
+    @classmethod
+    def of_record(cls, record: ClusterRecord, bucket: str) -> "ClusterState":
+        """Return the state with which a workflow starts for a cluster that exists already."""
+        # A record without a revision may be from 0.2.0, which stored no memory.
+        had_memory = record.phase is Phase.RUNNING and record.revision.number > 0
+        reconcile = ReconcileState(memory_version=int(had_memory))
+        return cls(cluster=record.name, record=record, bucket=bucket, reconcile=reconcile)
+
     def begin(self, operation: str, phase: Phase | None = None) -> None:
         """Begin an operation, and clear the previous result so that `wdrip watch` does not report it."""
         progress = self.progress

@@ -130,6 +130,14 @@ def test_no_data_is_ruled_out_while_the_memory_cannot_be_read(cluster, recovery)
     assert len(cluster.read().needs_consent) == 5
 
 
+def test_no_data_is_ruled_out_once_the_memory_is_lost(cluster, recovery):
+    recovery.objects.pop(names.memory_key(cluster.record.name), None)
+    task = MachinesTask(record=cluster.record, memory_version=1)
+    data = cluster._run(LocalDataConsent(cluster.cloud).read_local_data, task)
+    assert len(data.needs_consent) == 5
+    assert data.losses[0].endswith("whatever pods left before wdrip's memory in the bucket was lost")
+
+
 def test_stopped_machine_of_a_recovery_is_named_and_released_without_node_and_api_server(cluster):
     cluster.cloud.machines.tag_instances(["i-w0"], {names.TAG_ROLE: names.ROLE_RETIRED})
     cluster.cloud.machines.stop_instance("i-w0", force=True)

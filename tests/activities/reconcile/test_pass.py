@@ -16,6 +16,7 @@ from wdrip.errors import PermanentError, RecordGoneError, TakenOverError, Tempor
 from wdrip.models.api.resources import NODE_POOL_CRD
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.reconcile.decision import Act, Settled, Target, Wait
+from wdrip.models.reconcile.local_data import FORGOTTEN
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
@@ -63,7 +64,7 @@ def run_pass(access: Access, record: ClusterRecord, **given: object) -> Pass:
 def settle(access: Access, record: ClusterRecord) -> Pass:
     """Run passes until nothing is left to do."""
     for _ in range(5):
-        found = run_pass(access, record, memory_version=1)
+        found = run_pass(access, record)
         if isinstance(found.decision, Settled):
             return found
     raise AssertionError(found)
@@ -242,6 +243,37 @@ def test_missing_memory_is_reported_and_timers_restart(
     found = run_pass(access, record, memory_version=version)
     assert any("gone from the bucket" in note for note in found.notes)
     assert min(world.memories[record.name].memory.first_seen.values()) >= before
+
+
+@pytest.mark.parametrize(
+    ("age", "stored", "forget", "marked"),
+    [
+        (None, True, Forget.NOTHING, 2),
+        (None, True, Forget.MASTERS, 1),
+        (None, True, Forget.ALL, 0),
+        (timedelta(), False, Forget.NOTHING, 2),
+        (timedelta(hours=1), True, Forget.NOTHING, 2),
+        (timedelta(), True, Forget.NOTHING, 0),
+    ],
+    ids=["gone", "new master", "new machines", "stale cache", "put back", "late write"],
+)
+def test_machines_that_are_older_than_a_lost_memory_may_have_data(
+    access, world, record, monkeypatch, age, stored, forget, marked
+):
+    settle(access, record)
+    old = world.memories[record.name]
+    assert not any(old.memory.local_data.values())
+    loaded = LoadedMemory(None if age is None else old.model_copy(update={"at": old.at - age}), stored)
+    observed_with, observe = [], access.observe
+    with monkeypatch.context() as patch:
+        patch.setattr(access, "memory", lambda _: loaded)
+        patch.setattr(access, "observe", lambda *given: observed_with.append(given[1]) or observe(*given))
+        found = run_pass(access, record, memory_version=old.version + 1, forget=forget)
+    assert found.memory_version == world.memories[record.name].version
+    world.cluster.add_host("later", "cn-hangzhou-k", names.ROLE_WORKER, "p")
+    run_pass(access, record, memory_version=found.memory_version)
+    for memory in (observed_with[-1], world.memories[record.name].memory):
+        assert list(filter(None, memory.local_data.values())) == [(FORGOTTEN,)] * marked
 
 
 def test_recovery_discards_the_memory_of_the_previous_masters(

@@ -201,6 +201,18 @@ def test_machines_are_held_if_data_cannot_be_ruled_out(recovery, cause):
     assert recover(recovery, consent(plan)) == BOTH
 
 
+@pytest.mark.parametrize("is_down", [False, True])
+@pytest.mark.parametrize("is_consented", [False, True])
+def test_old_machines_need_consent_if_the_memory_is_lost(recovery, api, is_down, is_consented):
+    clear(api)
+    del recovery.objects[names.memory_key("c1")]
+    if is_down:
+        lose_quorum(recovery)
+    plan = make_offer(recovery)
+    assert plan.local_volumes[0].endswith("memory in the bucket was lost on i-m1")
+    assert recover(recovery, consent(plan) if is_consented else plan) == ({} if is_consented else BOTH)
+
+
 def test_a_recovered_cluster_that_cannot_be_read_is_tried_again_before_machines_are_held(recovery, api):
     clear(api)
     task = stop(recovery, make_offer(recovery))

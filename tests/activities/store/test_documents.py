@@ -6,7 +6,7 @@ from datetime import timedelta
 import pytest
 
 from activities.reconcile.context import CloudAccess
-from activities.store.memory import read_memory
+from activities.store.memory import read_memory, write_memory
 from activities.store.records import Document, Documents, read_record
 from tests.world.cloud import MemoryBucket, MemoryCloud
 from wdrip import names
@@ -14,6 +14,9 @@ from wdrip.clients.oss import ObjectContent
 from wdrip.errors import PermanentError, RecordGoneError, TemporaryError, WdripError
 from wdrip.models.base.stored import NotUnderstoodError
 from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.reconcile.local_data import LocalVolume
+from wdrip.models.reconcile.memory import Memory
+from wdrip.models.reconcile.stored_memory import StoredMemory
 
 KEY = "wdrip/memory/c1.json"
 
@@ -146,6 +149,17 @@ def test_a_pass_keeps_the_local_data_of_an_unreadable_memory(cloud, record):
     cloud.oss.objects[names.memory_key(record.name)] = json.dumps(stored).encode()
     loaded = CloudAccess(cloud.clients()).memory(record.key)
     assert (loaded.memory.local_data["node"][0].name, loaded.stored) == ("/srv/db", False)
+
+
+def test_a_worker_keeps_its_copy_of_a_memory_that_is_gone(cloud, record):
+    memory = Memory(local_data={"node": (LocalVolume(name="/srv/db"),)})
+    stored = StoredMemory(cluster_uid=record.uid, version=3, at=record.updated, memory=memory)
+    write_memory(cloud.clients(), record.key, stored)
+    del cloud.oss.objects[names.memory_key(record.name)]
+    for _ in range(2):
+        loaded = read_memory(cloud.clients(), record.key)
+        assert (loaded.document, loaded.stored) == (stored, False)
+    assert names.memory_key(record.name) not in cloud.oss.objects
 
 
 def test_record_older_than_the_key_counts_as_gone(cloud: MemoryCloud, record: ClusterRecord) -> None:

@@ -314,14 +314,16 @@ def _keep_machines(world: ChangeWorld) -> None:
 
 @dataclass(frozen=True)
 class TakesOver(Event):
-    """wdrip is upgraded from 0.6.0, whose memory has no baselines, or adopts a cluster without memory."""
+    """wdrip is upgraded from 0.6.0, whose memory has no baselines, or adopts a cluster of 0.2.0."""
 
     loses_memory: bool = False
 
     def happen(self, stage: ChangeWorld) -> None:
         objects, key = stage.loop.bucket.objects, names.memory_key(stage.loop.record.name)
         stored = json.loads(objects.pop(key))
-        if not self.loses_memory:
+        if self.loses_memory:
+            stage.loop.state.memory_version = 0
+        else:
             for pool in stored["memory"]["pools"].values():
                 del pool["baseline"]
             objects[key] = json.dumps(stored).encode()

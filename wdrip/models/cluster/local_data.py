@@ -55,3 +55,5 @@ class MachinesTask(BaseModel):
     """Instance ids or Node names. If it is empty, all machines are read, and none is released."""
     change_id: str = ""
     """The change for which the machines are released. If it is empty, the consent does not end."""
+    memory_version: int = 0
+    """The newest version of the stored memory that the workflow knows of; 0 if none."""

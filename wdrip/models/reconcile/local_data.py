@@ -35,12 +35,18 @@ class LocalVolume(WorkflowState):
 
     def describe(self) -> str:
         """Return e.g. `claim shop/data-db-0 of pod db-0`, or `hostPath /srv/db of pod shop/db-0`."""
+        if self.name == FORGOTTEN.name:
+            return "whatever pods left before wdrip's memory in the bucket was lost"
         if self.is_directory:
             return f"hostPath {self.name} of pod {self.writer}"
         if self.lost:
             return f"claim {self.claim} from before a recovery"
         pod = f" of pod {self.pods[0].partition('/')[2]}" if self.pods else ""
         return f"claim {self.claim}{pod}"
+
+
+FORGOTTEN = LocalVolume(name="*")
+"""Stands for the directories that a lost memory may have named. Like them, it lasts until a user consents."""
 
 
 class Mount(WorkflowState):

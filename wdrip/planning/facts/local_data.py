@@ -11,7 +11,7 @@ from pydantic import ValidationError
 from wdrip.models.api.node_pool import NodePoolSpec
 from wdrip.models.observation.cluster import ClusterObservation
 from wdrip.models.observation.workload import PodState
-from wdrip.models.reconcile.local_data import LocalVolume, Mount, NodeData
+from wdrip.models.reconcile.local_data import FORGOTTEN, LocalVolume, Mount, NodeData
 from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.facts.topology import instance_of
 from wdrip.planning.workloads.host_paths import find_directories, is_job, may_have_data
@@ -101,6 +101,14 @@ def mark_restored(memory: Memory) -> dict[str, tuple[LocalVolume, ...]]:
         node: tuple(one.model_copy(update={"lost": bool(one.claim and one.name)}) for one in volumes)
         for node, volumes in memory.local_data.items()
     }
+
+
+def mark_forgotten(memory: Memory, nodes: Iterable[str]) -> Memory:
+    """Return the memory in which these machines may have data of pods that are gone."""
+    data = memory.local_data
+    unmarked = [node for node in nodes if node and FORGOTTEN not in data.get(node, ())]
+    marked = {node: (FORGOTTEN, *data.get(node, ())) for node in unmarked}
+    return memory.model_copy(update={"local_data": data | marked})
 
 
 def list_machines_with_data(memory: Memory) -> set[str]:

@@ -9,7 +9,7 @@ from wdrip.models.base.text import abbreviate_list
 from wdrip.models.observation.cluster import NodePoolState
 from wdrip.models.observation.workload import PoolObservation, VolumeState
 from wdrip.models.reconcile.decision import Wait
-from wdrip.models.reconcile.local_data import NodeData
+from wdrip.models.reconcile.local_data import FORGOTTEN, NodeData
 from wdrip.models.reconcile.memory import RETENTION
 from wdrip.models.reconcile.pool_facts import SpotVolume, SpotVolumes
 from wdrip.planning.facts.control_plane import ControlPlane
@@ -69,7 +69,7 @@ def update_spot_volumes(
     for instance_id, on_node in data.items():
         for local in on_node.volumes:
             state = (bound or {}).get(local.name)
-            if state or local.is_directory:
+            if state or (local.is_directory and local != FORGOTTEN):
                 fields = local.model_dump(include={"name", "claim", "by_mount"})
                 found = SpotVolume(
                     instance_id=instance_id, created=state.created if state else None, **fields

@@ -12,7 +12,7 @@ from starters import build, create, watch
 from starters.runtime.logging import log
 from starters.runtime.run import DONE, make_main
 from starters.shared.options import context_option
-from wdrip.errors import InvalidInput, PermanentError, WdripError
+from wdrip.errors import InvalidInput, PermanentError, SeveralInvalid, WdripError
 from wdrip.process_exit import exit_process
 
 if TYPE_CHECKING:
@@ -156,7 +156,12 @@ def _prepare(config: "WdripConfig", file: "ClusterFile") -> None:
     report = run_checks(config, file.config, omitted={"package", "sources"})
     print(format_report(report, "table"), flush=True)
     if failed := report.failed_checks:
-        raise PermanentError(f"nothing was created; fix {', '.join(failed)} as shown above, and run it again")
+        problem = f"nothing was created; fix {', '.join(failed)} as shown above, and run it again"
+        findings = [report.findings[name] for name in failed]
+        if invalid := [InvalidInput(one.field, one.message, one.remedy) for one in findings if one.field]:
+            log(problem)
+            raise SeveralInvalid(invalid)
+        raise PermanentError(problem)
     provider = config.provider()
     bucket = open_bucket(provider)
     version, addons = plan_builds(file.config, provider, bucket)

@@ -33,7 +33,7 @@ def builds(monkeypatch):
 @pytest.mark.parametrize(
     ("sections", "arguments", "code", "text"),
     [
-        ({"iaas": {"instance": SOLD_OUT}}, [], 1, "nothing was created; fix stock"),
+        ({"iaas": {"instance": SOLD_OUT}}, [], 2, "wdrip: iaas.instance: "),
         ({"kubernetes": {"version": "1.31.0"}}, [], 2, "kubernetes.version: "),
         ({"kubernetes": {"version": "1.37.3"}, "iaas": {"image": RECOMMENDED}}, [], 2, "etcd.version: "),
         ({"addons": {"metricsServer": True}}, [], 2, "addons.metricsServer: "),

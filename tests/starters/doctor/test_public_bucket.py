@@ -50,8 +50,8 @@ def test_create_writes_nothing_to_a_public_bucket(account, capsys):
 
 def test_bootstrap_writes_nothing_to_a_bucket_with_a_public_policy(account, capsys):
     public = make_public(account, account.name, "policy")
-    assert bootstrap.main(["--config", account.file()]) == 1
-    assert "nothing was created; fix bucket" in capsys.readouterr().err
+    assert bootstrap.main(["--config", account.file()]) == 2
+    assert f"wdrip: bucketName: the policy of bucket {account.name} allows" in capsys.readouterr().err
     assert public.list_objects_v2().object_list == []
 
 

@@ -33,7 +33,6 @@ from wdrip.planning.create.network import list_problems
 from wdrip.planning.create.optional_addons import require_addons
 from wdrip.planning.create.proxy_modes import list_create_warnings
 from wdrip.planning.create.versions import BUILT_MINORS, PackageChoice, choose_package
-from wdrip.planning.create.worker_count import require_no_workers
 from wdrip.store.keys.package_hashes import require_trusted
 
 MIN_MASTER_VCPUS = 2
@@ -92,7 +91,6 @@ def check_name(candidate: Candidate) -> Finding:
 
 def check_machine(candidate: Candidate) -> Finding:
     iaas = candidate.config.iaas
-    require_no_workers(candidate.config)
     require_offered(candidate.config, candidate.provider, candidate.ecs)
     return Finding.passed(f"ECS offers the type, disk and image in {', '.join(iaas.all_zones)}")
 

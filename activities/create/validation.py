@@ -15,6 +15,7 @@ from wdrip.models.config.mistakes import require_no_new_mistakes
 from wdrip.models.config.provider import Provider
 from wdrip.planning.change.differences import with_safe_defaults
 from wdrip.planning.create.safe_defaults import describe_obstacles, describe_plain_disks
+from wdrip.planning.create.worker_count import require_no_workers
 from wdrip.store.keys.wrapped import ensure_copied_key
 from wdrip.store.public_access import require_private, require_private_copies
 from wdrip.store.second_copies import require_second_bucket
@@ -46,6 +47,7 @@ class Validation(ActivityGroup):
         _require_same_provider(request, provider)
         require_size(config)
         require_no_new_mistakes(config)
+        require_no_workers(config)
         bucket = self._clients.bucket(request.provider)
         bucket.ensure()
         notes = [*require_private(bucket, provider.region), *require_private_copies(provider, config.backup)]

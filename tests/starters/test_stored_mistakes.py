@@ -1,18 +1,22 @@
-"""`wdrip apply` changes a cluster that an earlier release created with mistakes, but adds no new one."""
+"""A cluster that an earlier release created with mistakes is still managed, but gets no new one."""
 
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
-from starters import apply
+from starters import adopt, apply, backup, recover, upgrade
 from tests.activities.recovery.recoveries import secrets_of
 from tests.starters.changes import MODERN, cluster, publish
 from tests.starters.errors import error_line
+from tests.starters.recoveries import NEWEST, restored
+from tests.wdrip.backup_entries import entry
 from tests.wdrip.models.files.samples import source
 from tests.wdrip.planning.change.clusters import edit
+from tests.world.change_activities import NEW
 from wdrip import names
 from wdrip.clients.oss import Bucket, BucketSettings
+from wdrip.models.backup.index import Quality
 from wdrip.models.base.parsing import read_with_mistakes
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.security.encryption import encrypt_object
@@ -54,6 +58,20 @@ def test_other_fields_are_changed(user, cluster, run):
     config = user.world.index[cluster].config
     assert (config.deletion_protection, config.sans, config.iaas.worker_count) == (True, ["10.0.0.256"], 5)
     assert [window.time_zone for window in config.maintenance_windows] == ["UTC", "Etc/GMT+8"]
+
+
+@pytest.mark.usefixtures("run")
+def test_cluster_is_adopted_drilled_recovered_and_upgraded(user, cluster, capsys):
+    assert adopt.main([cluster]) == 0
+    assert backup.main(["verify", cluster, "--full"]) == 0
+    assert "the full drill passed" in capsys.readouterr().out
+    for origin, options in ((cluster, []), ("prod", ["-f", "prod", "--allow-shared-resources"])):
+        user.world.store = [entry(NEWEST, Quality.SOUND, name=origin)]
+        assert recover.main([cluster, *options, "--yes"]) == 0
+        assert restored(user, cluster)[-1].endswith(f"{NEWEST} of {origin}")
+    assert upgrade.main([cluster, "--kubernetes", NEW.versions.kubernetes, "--yes"]) == 0
+    record = user.world.index[cluster]
+    assert (record.software, record.config.sans, record.config.iaas.worker_count) == (NEW, ["10.0.0.256"], 5)
 
 
 def test_new_mistake_is_rejected(run, capsys):

@@ -133,6 +133,8 @@ def test_stored_mistakes_stop_no_upgrade_and_no_change_but_new_ones_do(
     )
     assert plan(kubernetes="1.37").stages
     assert plan(stored | {"sans": ["a.example", "10.0.0.256"]}).stages
+    assert plan(stored | {"iaas.disk.size": 200}).stages
+    assert plan(safe_defaults=True).stages
     for field, value in {"sans": ["10.0.0.257"], "iaas.workerCount": 6}.items():
         with pytest.raises(InvalidInput, match=f"^{field}: "):
             plan(stored | {field: value})

@@ -201,6 +201,7 @@ def test_a_damaged_package_index_is_reported_with_the_remedy(cloud: MemoryCloud,
     ("field", "edits"),
     [
         ("sans", {"sans": ["10.0.0.256"]}),
+        ("iaas.workerCount", {"iaas.workerCount": 5}),
         (
             "runtime.registries.mirrors",
             {"runtime.registries": [{"host": "a.b", "mirrors": ["https://m:99999"]}]},

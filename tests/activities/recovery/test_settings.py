@@ -16,6 +16,7 @@ from starters.view.offers import describe_plan
 from tests.activities.recovery.backups import STAGED, back_up, task_of, with_kubernetes
 from tests.activities.recovery.offers import make_advised_offer, make_offer
 from tests.activities.recovery.recoveries import OLD, Recovery
+from tests.wdrip.planning.change.clusters import edit
 from wdrip import names
 from wdrip.errors import PermanentError
 from wdrip.models.cluster.record import MachineRecord
@@ -69,6 +70,24 @@ def test_secrets_are_encrypted_if_the_backup_or_the_target_has_it(
     assert len(base64.b64decode(key)) == 32
     assert not old or key == at_backup.secretbox_key
     assert key not in task.model_dump_json()
+
+
+@pytest.mark.parametrize("in_place", [True, False])
+def test_a_backup_whose_configuration_has_mistakes_is_recovered(recovery: Recovery, in_place: bool) -> None:
+    source = recovery.record if in_place else recovery.old
+    document = source.config.model_dump(mode="json")
+    window = {"schedule": "0 2 * * 6", "timeZone": "Etc/GMT+8"}
+    mistakes = {"iaas.workerCount": 5, "sans": ["10.0.0.256"], "maintenanceWindows": [window]}
+    edit(document, mistakes | {"kubernetes.apiServer.extraArgs": {"api-audiences": "a\uff0cb"}})
+    source = source.model_copy(update={"config": source.config.model_validate(document)})
+    recovery.record = source if in_place else recovery.record
+    back_up(recovery, source, encrypted=False)
+
+    plan = make_offer(recovery, "" if in_place else OLD)
+    task = task_of(recovery, plan)
+    recovery.run(RecoveryIdentity(recovery.cloud.clients()).stage_identity, task)
+    assert api_server_of(recovery, task)["api-audiences"] == "a\uff0cb"
+    assert plan.apply_settings(recovery.record).config.sans == recovery.record.config.sans
 
 
 def test_plan_without_the_encryption_setting_builds_nothing(recovery: Recovery) -> None:

@@ -435,6 +435,12 @@ def test_pool_that_cannot_launch_a_machine_is_named(cluster, spec, check, text):
     assert_finds(cluster.upgrade(), (check, "Error", "NodePool p", text))
 
 
+def test_a_stored_worker_count_stops_no_upgrade(cluster):
+    config = changed(cluster.record.config, iaas={"workerCount": 5})
+    cluster.record = cluster.record.model_copy(update={"config": config})
+    assert_finds(cluster.upgrade())
+
+
 def test_quota_and_stock_must_allow_one_more_machine(cluster, monkeypatch):
     monkeypatch.setattr(Plenty, "limits", lambda _: AccountLimits(23, 20, 5000, verified=True))
     monkeypatch.setattr(Plenty, "stock", lambda *_: {"cn-hangzhou-k": False})

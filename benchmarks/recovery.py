@@ -17,8 +17,10 @@ from wdrip.package import NEWEST_VERSION
 from wdrip.store.backups import BackupStore
 
 _BARE = Path(__file__).parent / "bare" / "create.sh"
-_SETTINGS = "backup: {encrypt: false, intervalSeconds: 86400, continuous: false}\n"
-"""The bare script decrypts and replays nothing, and no other backup must run meanwhile."""
+_SETTINGS = (
+    "backup: {encrypt: false, intervalSeconds: 86400, continuous: false}\naddons: {networkPolicy: false}\n"
+)
+"""The bare script decrypts nothing, replays nothing and waits for no kube-router. No backup interferes."""
 _OBJECT_BYTES = 250_000
 _BATCH = 100
 _SECONDS = 900

@@ -54,6 +54,35 @@ RestartSec=2
 KillMode=process
 UNIT
 systemctl daemon-reload
+
+# The safe defaults of a create. The cluster of a snapshot has none, because its Secrets would need its key.
+api_server='' reserved=''
+if [[ ! -e /snapshot.db ]]; then
+    # kubeadm mounts this folder into the API server.
+    cat >"$pki/encryption.yaml" <<YAML
+apiVersion: apiserver.config.k8s.io/v1
+kind: EncryptionConfiguration
+resources:
+- resources: [secrets]
+  providers: [{secretbox: {keys: [{name: key1, secret: "$(openssl rand -base64 32)"}]}}, {identity: {}}]
+YAML
+    cat >"$pki/audit.yaml" <<'YAML'
+apiVersion: audit.k8s.io/v1
+kind: Policy
+omitStages: [RequestReceived]
+rules:
+- {level: None, nonResourceURLs: ["/healthz*", "/livez*", "/readyz*"]}
+- {level: None, verbs: [get, update], resources: [{group: coordination.k8s.io, resources: [leases]}]}
+- {level: Metadata}
+YAML
+    api_server="apiServer:
+  extraArgs:
+  - {name: encryption-provider-config, value: $pki/encryption.yaml}
+  - {name: audit-policy-file, value: $pki/audit.yaml}
+  - {name: audit-log-path, value: /var/log/audit/kubernetes.log}
+  extraVolumes: [{name: audit-log, hostPath: /var/log/audit, mountPath: /var/log/audit, pathType: DirectoryOrCreate}]"
+    reserved='kubeReserved: {cpu: 270m, memory: 1Gi}'
+fi
 cat >/kubeadm.yaml <<YAML
 apiVersion: kubeadm.k8s.io/v1beta4
 kind: InitConfiguration
@@ -71,6 +100,7 @@ controlPlaneEndpoint: apiserver:6443
 networking: {podSubnet: 172.16.0.0/16, serviceSubnet: 172.19.0.0/20}
 etcd:
   external: {endpoints: ["https://$address:2379"], caFile: $pki/etcd/ca.crt, certFile: $pki/etcd/node.crt, keyFile: $pki/etcd/node.key}
+$api_server
 ---
 apiVersion: kubelet.config.k8s.io/v1beta1
 kind: KubeletConfiguration
@@ -79,6 +109,7 @@ cgroupsPerQOS: false
 enforceNodeAllocatable: [none]
 failCgroupV1: false
 failSwapOn: false
+$reserved
 ---
 apiVersion: kubeproxy.config.k8s.io/v1alpha1
 kind: KubeProxyConfiguration

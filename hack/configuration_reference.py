@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any
 
 from wdrip.models.config.cluster import ClusterConfig
-from wdrip.models.config.provider import ConfigFile
+from wdrip.models.config.config_file import ConfigFile
 
 Schema = dict[str, Any]
 

@@ -129,7 +129,7 @@ def _require_resumable(record: "ClusterRecord", file: "ClusterFile") -> None:
 
 def _list_changed_fields(record: "ClusterRecord", written: "ClusterConfig") -> list[str]:
     """Return the fields that an apply of the file would change. Raises InvalidInput if one is immutable."""
-    from wdrip.clients.ecs import is_image_family
+    from wdrip.clients.ecs_catalogue import is_image_family
     from wdrip.models.change.plan import Effect
     from wdrip.planning.change.differences import complete_config, list_differences, with_fields
 

@@ -22,7 +22,7 @@ def command(file: str) -> None:
     from pydantic import BaseModel
 
     from wdrip.models.config.cluster import ClusterConfig
-    from wdrip.models.config.provider import ConfigFile
+    from wdrip.models.config.config_file import ConfigFile
 
     model: type[BaseModel] = ClusterConfig if file == "cluster" else ConfigFile
     print(json.dumps(model.model_json_schema(by_alias=True), indent=2))

@@ -23,7 +23,8 @@ from activities.store.records import read_record
 from activities.store.secrets import read_bundle
 from activities.support import clock
 from activities.support.clients import ActivityGroup, Clients
-from wdrip.clients.ecs import EcsClient, is_image_family
+from wdrip.clients.ecs import EcsClient
+from wdrip.clients.ecs_catalogue import is_image_family
 from wdrip.errors import InvalidInput, WdripError
 from wdrip.models.base.version import minor
 from wdrip.models.change.plan import ChangePlan, ChangeRequest, PlanTask

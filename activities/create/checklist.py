@@ -15,7 +15,8 @@ from activities.store.packages import read_manifest, read_package_index
 from activities.support.clients import Clients
 from wdrip import names
 from wdrip.clients.account import AccountLimits
-from wdrip.clients.ecs import EcsClient, is_image_family
+from wdrip.clients.ecs import EcsClient
+from wdrip.clients.ecs_catalogue import is_image_family
 from wdrip.clients.errors import ForbiddenError, NotFoundError
 from wdrip.clients.oss import Bucket
 from wdrip.clients.vpc import VpcClient

@@ -40,7 +40,8 @@ from activities.support.clients import Clients
 from activities.support.parallel import run_parallel
 from activities.tasks import NodeTask, StepResult
 from wdrip import names
-from wdrip.clients.ecs import EcsClient, Instance, is_image_family
+from wdrip.clients.ecs import EcsClient, Instance
+from wdrip.clients.ecs_catalogue import is_image_family
 from wdrip.clients.ecs_options import MachineOptions
 from wdrip.clients.errors import OutOfStockError, QuotaExceededError
 from wdrip.clients.kubernetes.objects.custom_resources import node_pool_state

@@ -11,7 +11,7 @@ from wdrip.models.base.files.shapes import find_public_keys, shape_of
 from wdrip.models.base.files.source import Source
 from wdrip.models.base.files.tree import Node, NodeError, parse_document
 from wdrip.models.base.files.typed import TypedReader
-from wdrip.models.config.provider import ConfigFile
+from wdrip.models.config.config_file import ConfigFile
 
 _BUCKET = "wdrip-index"
 _REGION = "cn-hangzhou"

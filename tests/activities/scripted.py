@@ -10,8 +10,9 @@ from tests.world.addons import addon_item
 from tests.world.atomic import atomic_methods
 from tests.world.cloud import MemoryApi, MemoryCloud, MemoryMachines
 from wdrip import names
-from wdrip.clients.ecs import Instance, InstanceType, Zone
+from wdrip.clients.ecs import Instance
 from wdrip.clients.ecs_assistant import CommandResult
+from wdrip.clients.ecs_catalogue import InstanceType, Zone
 from wdrip.clients.errors import OutOfStockError
 from wdrip.clients.kubernetes.objects.nodes import FIELD_MANAGER, node_state
 from wdrip.errors import PermanentError, TemporaryError

@@ -23,7 +23,8 @@ from wdrip.models.base.parsing import read_with_mistakes
 from wdrip.models.cluster.owner import Owner
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.cluster import ClusterConfig
-from wdrip.models.config.provider import ConfigFile, WdripConfig
+from wdrip.models.config.config_file import ConfigFile
+from wdrip.models.config.provider import WdripConfig
 from wdrip.models.events.event import Event
 from wdrip.models.keys import KeyIndex, SignedList, WorkerKeys
 from wdrip.models.package import AddonManifest, PackageIndex, PackageManifest

@@ -12,8 +12,8 @@ import yaml
 from hack.configuration_reference import reference
 from starters.runtime.commands import COMMANDS
 from wdrip.models.config.cluster import ClusterConfig
+from wdrip.models.config.config_file import ConfigFile
 from wdrip.models.config.kubelet_arguments import POOL_ARGUMENTS
-from wdrip.models.config.provider import ConfigFile
 from wdrip.package import NEWEST_VERSION
 from workflows.create.steps import CREATE_STEPS
 

@@ -12,7 +12,7 @@ from markdown import markdown
 
 from hack.site_hooks import COMMONMARK, convert_blocks
 from wdrip.models.config.cluster import ClusterConfig
-from wdrip.models.config.provider import ConfigFile
+from wdrip.models.config.config_file import ConfigFile
 
 ROOT = Path(__file__).parents[2]
 DOCS = ROOT / "docs"

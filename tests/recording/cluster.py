@@ -30,7 +30,7 @@ from wdrip.clients.ecs_assistant import CommandResult
 from wdrip.clients.oss import Bucket
 from wdrip.models.cluster.record import ClusterRecord, MachineRecord, Phase, Versions
 from wdrip.models.config.backup_policy import BackupPolicy
-from wdrip.models.config.provider import Endpoints
+from wdrip.models.config.config_file import Endpoints
 from wdrip.models.recovery.plan import RecoverRequest
 from wdrip.nodes import backup_operations, etcd_operations, operations, recorder_operations
 from wdrip.nodes.replay import replay_changes

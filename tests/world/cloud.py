@@ -18,8 +18,9 @@ from tests.world.addons import addon_item, addon_pod_item
 from tests.world.atomic import atomic_methods
 from tests.world.commands import Pieces
 from tests.world.plenty import Plenty
-from wdrip.clients.ecs import EcsClient, Image, Instance, InstanceType, MachineDisk, Zone
+from wdrip.clients.ecs import EcsClient, Instance, MachineDisk
 from wdrip.clients.ecs_assistant import CommandResult
+from wdrip.clients.ecs_catalogue import Image, InstanceType, Zone
 from wdrip.clients.errors import AlreadyExistsError, ImmutableError, NotFoundError, NothingToChangeError
 from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.clients.kubernetes.stream import ClusterStream, StreamError, StreamProblem
@@ -29,7 +30,8 @@ from wdrip.clients.ros import RosClient, Stack, StackResource
 from wdrip.errors import PermanentError
 from wdrip.models.backup.index import SecondCopy
 from wdrip.models.config.backup_policy import CopyTarget
-from wdrip.models.config.provider import Endpoints, Provider
+from wdrip.models.config.config_file import Endpoints
+from wdrip.models.config.provider import Provider
 from wdrip.models.observation.cluster import NodeState
 from wdrip.models.reconcile.members import Health
 from wdrip.security import pki

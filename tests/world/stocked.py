@@ -5,7 +5,7 @@ import json
 from tests.world.cloud import MemoryCloud
 from tests.world.examples import NEW_IMAGE, example_config
 from wdrip import names
-from wdrip.clients.ecs import Image
+from wdrip.clients.ecs_catalogue import Image
 from wdrip.clients.oss import Bucket
 from wdrip.models.config.provider import Provider
 from wdrip.models.package import AddonEntry, PackageEntry, PackageIndex, PackageVersions

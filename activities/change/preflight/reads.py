@@ -17,7 +17,8 @@ from activities.store.memory import read_held_machines, read_memory
 from activities.support.clients import Clients
 from activities.support.parallel import run_parallel
 from wdrip import names
-from wdrip.clients.ecs import EcsClient, InstanceType
+from wdrip.clients.ecs import EcsClient
+from wdrip.clients.ecs_catalogue import InstanceType
 from wdrip.clients.kubernetes.any_objects import ObjectsApi
 from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.clients.kubernetes.objects.custom_resources import node_pool_state

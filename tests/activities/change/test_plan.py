@@ -16,7 +16,7 @@ from tests.wdrip.backup_entries import entry
 from tests.wdrip.planning.change.clusters import cluster, file
 from tests.world.examples import NEW_IMAGE
 from wdrip import names
-from wdrip.clients.ecs import Image
+from wdrip.clients.ecs_catalogue import Image
 from wdrip.errors import InvalidInput
 from wdrip.planning.change.differences import with_fields
 from wdrip.store.backups import BackupStore

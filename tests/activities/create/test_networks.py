@@ -30,6 +30,7 @@ from tests.localcloud.ecs.cloud import TYPE, ZONE
 from tests.localcloud.running import wait_until
 from tests.world.networks import config_with
 from wdrip.clients import ecs as ecs_module
+from wdrip.clients import ecs_catalogue
 from wdrip.clients.alibaba import sdk_config
 from wdrip.clients.ecs import EcsClient
 from wdrip.clients.ecs_disks import list_disks
@@ -37,7 +38,7 @@ from wdrip.clients.errors import DeploymentSetFullError
 from wdrip.clients.vpc import VpcClient, vpc_endpoint
 from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.cluster.record import MachineRecord
-from wdrip.models.config.provider import Endpoints
+from wdrip.models.config.config_file import Endpoints
 
 
 def problems(local, **sections) -> list[tuple[str, str]]:
@@ -236,7 +237,7 @@ def test_a_deletion_that_is_not_allowed_is_not_repeated(local, run, create) -> N
 
 def test_the_catalogue_of_instance_types_is_read_once_an_hour(local, monkeypatch) -> None:
     ecs, now = EcsClient(local.provider), [0.0]
-    monkeypatch.setattr(ecs_module, "monotonic", lambda: now[0])
+    monkeypatch.setattr(ecs_catalogue, "monotonic", lambda: now[0])
     before = len(local.admin.calls("ecs", "DescribeInstanceTypes"))
     for now[0], calls in ((0, 1), (3599, 1), (3601, 2)):
         assert ecs.instance_types()[-1] == ecs.instance_type(NEW_TYPE)

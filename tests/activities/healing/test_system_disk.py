@@ -8,7 +8,7 @@ from tests.activities.pools.conftest import AddWorker, add_worker, cloud, record
 from tests.activities.scripted import ScriptedCloud, pool_item
 from tests.activities.step_helpers import task
 from tests.world.examples import example_config
-from wdrip.clients.ecs import Image
+from wdrip.clients.ecs_catalogue import Image
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.reconcile.memory import Attempt, Outcome
 from wdrip.models.reconcile.step_kind import StepKind

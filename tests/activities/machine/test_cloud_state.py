@@ -12,7 +12,7 @@ from activities.pools.steps import choose_image
 from tests.localcloud.ecs.cloud import running_ecs
 from wdrip.clients.ecs import EcsClient
 from wdrip.errors import PermanentError
-from wdrip.models.config.provider import Endpoints
+from wdrip.models.config.config_file import Endpoints
 from wdrip.models.reconcile.memory import Memory
 
 

@@ -12,7 +12,7 @@ from tests.activities.scripted import ScriptedCloud
 from tests.activities.step_helpers import cloud, indexed, masters, record, report, task
 from tests.world.stocked import minor_package
 from wdrip import names
-from wdrip.clients.ecs import Image
+from wdrip.clients.ecs_catalogue import Image
 from wdrip.models.change.transitions import begin_change
 from wdrip.models.change_state.change import Change, ChangeStage, StageKind
 from wdrip.models.change_state.template import Template

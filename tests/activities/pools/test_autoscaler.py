@@ -14,7 +14,7 @@ from tests.activities.pools.conftest import AddWorker
 from tests.activities.scripted import ScriptedCloud, pod_item, pool_item
 from tests.activities.step_helpers import REPORT, tags
 from wdrip import names
-from wdrip.clients.ecs import InstanceType
+from wdrip.clients.ecs_catalogue import InstanceType
 from wdrip.models.api.resources import POOL_FINALIZER
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import Observed

@@ -5,7 +5,7 @@ import pytest
 from tests.activities.pools.hosting import EDIT
 from tests.activities.scripted import budget_item
 from wdrip import names
-from wdrip.clients.ecs import InstanceType
+from wdrip.clients.ecs_catalogue import InstanceType
 from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.workload import EXCLUDE_FROM_LOAD_BALANCERS, HOSTNAME, SAFE_TO_EVICT, ZONE
 from wdrip.models.reconcile.decision import Settled

@@ -9,7 +9,8 @@ from pydantic import SecretStr
 
 from localcloud.client import Access
 from wdrip.clients.throttling import throttling
-from wdrip.models.config.provider import Endpoints, Provider
+from wdrip.models.config.config_file import Endpoints
+from wdrip.models.config.provider import Provider
 
 MakeProvider = Callable[[Access, str], Provider]
 

@@ -7,7 +7,8 @@ import pytest
 from pydantic import SecretStr
 
 from wdrip.errors import InvalidInput
-from wdrip.models.config.provider import Endpoints, Provider
+from wdrip.models.config.config_file import Endpoints
+from wdrip.models.config.provider import Provider
 from wdrip.store.second_copies import second_bucket
 
 PROVIDER = Provider(

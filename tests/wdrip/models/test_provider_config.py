@@ -7,7 +7,8 @@ import pytest
 from tests.world.examples import ACCESS as GUIDE
 from wdrip.clients.temporal.connection import connect_settings
 from wdrip.errors import InvalidInput
-from wdrip.models.config.provider import ConfigFile, WdripConfig
+from wdrip.models.config.config_file import ConfigFile
+from wdrip.models.config.provider import WdripConfig
 
 LOCAL = (
     GUIDE

@@ -1,6 +1,5 @@
 """Typed calls to the API server of one cluster."""
 
-import json
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -15,8 +14,9 @@ from wdrip.clients.errors import (
     UnreadableError,
     translate_errors,
 )
+from wdrip.clients.kubernetes.apply import ApplyApi
 from wdrip.clients.kubernetes.objects.nodes import FIELD_MANAGER, node_state
-from wdrip.clients.kubernetes.transport import METADATA, REQUEST_SECONDS, ApiTransport, Json, parse_object
+from wdrip.clients.kubernetes.transport import METADATA, REQUEST_SECONDS, Json
 from wdrip.errors import UnreachableError, WdripError
 from wdrip.models.api.resources import API_VERSION, MASTER_SET_NAME, adapt_to_server
 from wdrip.models.observation.cluster import NodeState
@@ -56,9 +56,6 @@ after the cause."""
 _LOG_SECONDS = 3
 """Time limit of reading a log from a kubelet, which may be unreachable."""
 
-_APPLY = "application/apply-patch+yaml"
-"""Media type of a server-side apply; JSON is YAML, too."""
-
 MAX_SINGLE_NODE_READS = 10
 """To read more Nodes than this, one list request replaces the single reads."""
 
@@ -68,7 +65,7 @@ _POLICY_V1_SINCE = 22
 """The first minor version that serves policy/v1 evictions. Older versions use v1beta1."""
 
 
-class ClusterApi(ApiTransport):
+class ClusterApi(ApplyApi):
     """Typed calls to one cluster's API. Raises PermanentError and TemporaryError only."""
 
     manages_pod_network = True
@@ -156,50 +153,6 @@ class ClusterApi(ApiTransport):
                 field_manager=FIELD_MANAGER,
                 _request_timeout=REQUEST_SECONDS,
             )
-
-    def apply(self, manifest: Json, manager: str = FIELD_MANAGER) -> None:
-        """Create the object, or give an existing one the manifest's fields (server-side apply).
-
-        Fields that the same manager applied before and that the manifest lacks are removed.
-        Raises NotFoundError when the API server does not serve its kind, or its namespace does not exist.
-        """
-        self._apply(manifest, f"fieldManager={manager}&force=true")
-
-    def apply_without_force(self, manifest: Json, manager: str, *, dry_run: bool = False) -> Json:
-        """Like `apply`, and return the object. Raises ConflictError instead of changing others' fields."""
-        text = self._apply(manifest, f"fieldManager={manager}{'&dryRun=All' if dry_run else ''}")
-        return parse_object(text, f"apply {manifest['kind']} {manifest['metadata']['name']}")
-
-    def find_applied(self, manifest: Json) -> Json | None:
-        """Return the object that the manifest describes; None if it or its kind does not exist."""
-        action = f"read {manifest['kind']} {manifest['metadata']['name']}"
-        try:
-            return self._call("GET", self._discover_path(manifest, action), action)
-        except NotFoundError:
-            return None
-
-    def _apply(self, manifest: Json, query: str) -> str:
-        action = f"apply {manifest['kind']} {manifest['metadata']['name']}"
-        path, body = self._discover_path(manifest, action), json.dumps(_with_default_protocols(manifest))
-        return self._send("PATCH", f"{path}?{query}", action, body, kind=_APPLY)
-
-    def _discover_path(self, manifest: Json, action: str) -> str:
-        """Return the object's API path. Raises NotFoundError if its kind is not served."""
-        version, kind, metadata = manifest["apiVersion"], manifest["kind"], manifest["metadata"]
-        root = f"/apis/{version}" if "/" in version else f"/api/{version}"
-        # If `apiVersion` lacks the version, the server describes the group, which has no `resources`.
-        resources = self._call("GET", root, action).get("resources", ())
-        # Names with a slash are parts of an object, such as its status.
-        api_resource = next(
-            (resource for resource in resources if resource["kind"] == kind and "/" not in resource["name"]),
-            None,
-        )
-        if api_resource is None:
-            raise NotFoundError(f"cannot {action}: {version} has no kind {kind}")
-        namespace = (
-            f"namespaces/{metadata.get('namespace') or 'default'}/" if api_resource["namespaced"] else ""
-        )
-        return f"{root}/{namespace}{api_resource['name']}/{quote(metadata['name'])}"
 
     def list_nodes(self) -> list[Json]:
         return self._list(NODES, "list the cluster's nodes")
@@ -536,15 +489,3 @@ class ClusterApi(ApiTransport):
     @property
     def _policy_version(self) -> str:
         return "v1" if self.minor_version >= _POLICY_V1_SINCE else "v1beta1"
-
-
-def _with_default_protocols(manifest: Json) -> Json:
-    """Set the default protocol of a Service's ports: server-side apply in Kubernetes 1.20 requires it."""
-    spec = manifest.get("spec")
-    if (manifest["apiVersion"], manifest["kind"]) != ("v1", "Service") or not isinstance(spec, dict):
-        return manifest
-    ports = spec.get("ports")
-    # Leave invalid ports for the API server to reject.
-    if not isinstance(ports, list) or not all(isinstance(port, dict) for port in ports):
-        return manifest
-    return {**manifest, "spec": {**spec, "ports": [{"protocol": "TCP", **port} for port in ports]}}

@@ -29,8 +29,9 @@ from wdrip.errors import InvalidInput, TemporaryError
 from wdrip.models.base.answer import read_answer
 from wdrip.models.cluster.owner import Owner
 from wdrip.models.config.compose_tls import RENEWAL, find_compose_profile
+from wdrip.models.config.config_file import Temporal
 from wdrip.models.config.local_stack import up_command
-from wdrip.models.config.provider import Temporal, WdripConfig
+from wdrip.models.config.provider import WdripConfig
 from wdrip.planning.ownership import has_address
 
 if TYPE_CHECKING:

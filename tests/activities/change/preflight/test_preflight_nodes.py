@@ -8,7 +8,7 @@ from activities.store.memory import write_memory
 from tests.activities.change.actions.changes import NOW, hold
 from tests.activities.change.preflight.preflight_cluster import PreflightCluster, assert_finds
 from wdrip import names
-from wdrip.clients.ecs import InstanceType
+from wdrip.clients.ecs_catalogue import InstanceType
 from wdrip.models.reconcile.local_data import LocalVolume
 from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.stored_memory import StoredMemory

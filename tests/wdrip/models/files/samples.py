@@ -10,8 +10,9 @@ from wdrip.models.base.files.source import MANIFESTS, Source
 from wdrip.models.base.parsing import read_source, read_with_mistakes
 from wdrip.models.config.audit_policy import AuditPolicy
 from wdrip.models.config.cluster import ClusterConfig
+from wdrip.models.config.config_file import ConfigFile
 from wdrip.models.config.manifests import parse_manifests
-from wdrip.models.config.provider import ConfigFile, WdripConfig
+from wdrip.models.config.provider import WdripConfig
 
 CLUSTER = CONFIG.format(name="prod", region="cn-hangzhou").lstrip()
 AUDIT = """\

@@ -29,7 +29,7 @@ from wdrip.errors import InvalidInput
 from wdrip.models.config.audit_policy import AuditPolicy
 from wdrip.models.config.backup_policy import BackupPolicy
 from wdrip.models.config.cluster import ClusterConfig
-from wdrip.models.config.provider import ConfigFile
+from wdrip.models.config.config_file import ConfigFile
 from wdrip.security.encryption import generate_key_file
 
 MAIL = f"""{ACCESS}notifications:

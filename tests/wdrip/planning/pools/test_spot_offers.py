@@ -3,7 +3,7 @@
 import pytest
 
 from tests.world.examples import example_config
-from wdrip.clients.ecs import InstanceType, Zone
+from wdrip.clients.ecs_catalogue import InstanceType, Zone
 from wdrip.errors import InvalidInput
 from wdrip.models.api.node_pool import PoolInfrastructure, SpotOptions
 from wdrip.models.base.parsing import read_document

@@ -26,14 +26,16 @@ from tests.world.adversarial.sources import HostileBucket
 from tests.world.load import measure
 from tests.world.machines import ZONES, Host
 from wdrip import names
-from wdrip.clients.ecs import Image, Instance, InstanceType, MachineDisk, Zone
+from wdrip.clients.ecs import Instance, MachineDisk
 from wdrip.clients.ecs_assistant import CommandResult
+from wdrip.clients.ecs_catalogue import Image, InstanceType, Zone
 from wdrip.clients.errors import OutOfStockError
 from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.clients.ros import Stack
 from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.cluster.record import ClusterRecord
-from wdrip.models.config.provider import Endpoints, Provider
+from wdrip.models.config.config_file import Endpoints
+from wdrip.models.config.provider import Provider
 from wdrip.models.observation.cluster import MachineState
 from wdrip.nodes.launcher import ExitCode
 

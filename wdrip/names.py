@@ -156,6 +156,8 @@ WRAPPED_KEYS_PREFIX = f"{BUCKET_PREFIX}/keys/wrapped/"
 """Below it, `HOLDER/FINGERPRINT` is an encryption key that is encrypted with a worker's access key."""
 KEY_PROBE_KEY = f"{BUCKET_PREFIX}/keys/probe"
 """An empty object that is written and deleted, to find out whether the bucket is immutable."""
+OWNERS_PREFIX = f"{BUCKET_PREFIX}/owners/"
+ENDED_PREFIX = f"{BUCKET_PREFIX}/ended/"
 LOGS_PREFIX = f"{BUCKET_PREFIX}/logs/"
 _LOG_TIME = "%Y%m%d-%H%M%S"
 
@@ -201,7 +203,7 @@ def memory_key(cluster: str) -> str:
 
 def owners_prefix(uid: str) -> str:
     """Prefix of the documents that record which workflow manages a cluster (JSON, no secrets)."""
-    return f"{BUCKET_PREFIX}/owners/{uid}/"
+    return f"{OWNERS_PREFIX}{uid}/"
 
 
 def owner_key(uid: str, epoch: int) -> str:

@@ -1,5 +1,6 @@
 """Chooses the point in time of a recovery, and makes it fall back to the snapshot if the deltas fail."""
 
+import json
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from datetime import timedelta
@@ -84,7 +85,7 @@ def _read_point(
     """Read the point from the deltas; if they cannot be read, return the snapshot's own with a warning."""
     try:
         if (earlier_replay_failure := bucket.get(_failure_key(base))) is not None:
-            return _without_deltas(base, earlier_replay_failure.decode(errors="replace"))
+            return _without_deltas(base, _parse_failure(earlier_replay_failure))
         store = _TimeLimitedStore(bucket, base, index)
         return _read_restored_point(store, base, until) if until else _read_newest_point(store, base)
     except WdripError as error:
@@ -179,12 +180,19 @@ def falling_back(bucket: Bucket, plan: RecoveryPlan, point: PointInTime) -> Iter
         is_marked = isinstance(error, DamagedDeltaError) and error.delta.key.startswith(folder)
         if not is_marked or not is_unusable(error, base):
             reason = f"the replay has failed (`--at {format_time(point.time)}` tries again): {error}"
-            bucket.put(_failure_key(base), reason.encode())
+            bucket.put(_failure_key(base), json.dumps({"reason": reason}).encode())
         raise ApplicationError(truncate(message), type=BACKUP_REFUSED, non_retryable=True) from None
 
 
 def _failure_key(base: BackupEntry) -> str:
     return names.backup_replay_failure_key(base.name, base.date)
+
+
+def _parse_failure(content: bytes) -> str:
+    """Return the reason in a stored failure. wdrip 0.6.0 stored it as plain text."""
+    with suppress(ValueError, TypeError, KeyError):
+        return str(json.loads(content)["reason"])
+    return content.decode(errors="replace")
 
 
 def _without_deltas(base: BackupEntry, reason: str) -> PointInTime:

@@ -19,7 +19,7 @@ from wdrip.models.cluster.owner import Owner
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord
 from wdrip.models.cluster.revision import Revision
 from wdrip.planning.ownership import choose_epoch, choose_record
-from wdrip.store.owners import find_owner, write_owner
+from wdrip.store.owners import find_later_epoch, find_owner, write_owner
 
 
 class Index:
@@ -154,8 +154,7 @@ def require_own_entry(bucket: Bucket, record: ClusterRecord) -> bytes | None:
     content = bucket.get(key)
     if content is None or (identity := _parse_identity(content)) is None:
         # Check the owner documents: a new owner may have deleted the cluster, and its entry with it.
-        owner = find_owner(bucket, record.uid)
-        require_owner(owner.epoch if owner else 0, record)
+        require_owner(find_later_epoch(bucket, record), record)
         return None
     if identity.uid != record.uid:
         raise PermanentError(

@@ -5,6 +5,7 @@ timeline lists only the manifests, and the deltas that no manifest has yet.
 """
 
 import hashlib
+import json
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
@@ -13,7 +14,7 @@ from functools import cached_property
 from typing import TypeVar
 
 from wdrip import names
-from wdrip.clients.oss import Bucket
+from wdrip.clients.oss import Bucket, ObjectInfo
 from wdrip.errors import PermanentError
 from wdrip.models.backup.deltas import Delta, DeltaEvent, deltas_folder
 from wdrip.models.backup.index import BackupEntry, BackupIndex
@@ -79,6 +80,7 @@ class DeltaReader:
         self._damaged: dict[str, Span] = {}
         self._snapshot_lineages: dict[str, str] = {}
         self._forked: set[str] = set()
+        self._authentic_marks: set[str] = set()
         self._verified: dict[str, str] = {}
         """The lineage of each delta that was found intact, by key."""
         self._manifests: list[Span] | None = None
@@ -166,17 +168,15 @@ class DeltaReader:
         return is_checkpointed(self.read_snapshot_lineage(entry), entry.revision)
 
     def list_manifests(self) -> list[Span]:
-        """List the manifests. Also exclude each delta that a marker in the same folder reports as damaged."""
+        """List the manifests. Also exclude each delta that a mark in the same folder reports as damaged."""
         if self._manifests is None:
-            manifests = []
+            manifests, marks = [], []
             for info in self.bucket.list(self.folder):
                 if manifest := Span.parse_manifest_key(info.key):
                     manifests.append(manifest)
-                    continue
-                # A marker has the name of the damaged delta, followed by a suffix.
-                name = info.key.removeprefix(self.folder).removesuffix(_DAMAGED).removesuffix(_FORKED)
-                if delta := Delta.parse(self.deltas_folder + name, 0, info.modified):
-                    self._exclude(delta, forked=info.key.endswith(_FORKED))
+                elif info.key.endswith((_DAMAGED, _FORKED)):
+                    marks.append(info)
+            self._exclude_marked(marks)
             self._manifests = manifests
         return self._manifests
 
@@ -226,12 +226,25 @@ class DeltaReader:
         if error.delta.key.startswith(self.deltas_folder):
             # 0.5.0 knows only the first mark.
             for key in self.mark_keys(error.delta.key)[: 2 if is_fork else 1]:
-                self.bucket.put(key, str(error).encode())
+                self.bucket.put(key, json.dumps({"reason": str(error)}).encode())
 
     def mark_keys(self, delta_key: str) -> list[str]:
         """Return the keys of the objects that mark a delta as damaged, and as part of another branch."""
         name = delta_key.removeprefix(self.deltas_folder)
         return [f"{self.folder}{name}{suffix}" for suffix in (_DAMAGED, _FORKED)]
+
+    def _exclude_marked(self, marks: Sequence[ObjectInfo]) -> None:
+        """Exclude the deltas of the authentic marks. Others could hide deltas that nobody can delete."""
+        unread = [mark.key for mark in marks if mark.key not in self._authentic_marks]
+        with ThreadPoolExecutor(PARALLEL_REQUESTS) as pool:
+            contents = zip(unread, pool.map(self.bucket.get, unread), strict=True)
+            self._authentic_marks.update(key for key, content in contents if content is not None)
+        for mark in marks:
+            # A mark has the name of the damaged delta, followed by a suffix.
+            name = mark.key.removeprefix(self.folder).rpartition(".")[0]
+            delta = Delta.parse(self.deltas_folder + name, 0, mark.modified)
+            if delta and mark.key in self._authentic_marks:
+                self._exclude(delta, forked=mark.key.endswith(_FORKED))
 
     def _exclude_or_raise(self, error: DamagedDeltaError) -> None:
         # If excluding this delta has not helped, another attempt would fail in the same way.

@@ -1,12 +1,16 @@
 """The owners of clusters, as recorded in the bucket.
 
-An owner acquires an epoch by creating its object, which succeeds only once (`Bucket.create`).
+An owner acquires an epoch by creating its object, which succeeds only once (`Bucket.create`). A
+`SignedBucket` signs it, but `find_owner` does not verify that: an installation with another key must see it.
 """
 
 from wdrip import names
 from wdrip.clients.oss import Bucket
 from wdrip.models.base.stored import read_stored
 from wdrip.models.cluster.owner import Owner
+from wdrip.models.cluster.record import ClusterRecord
+from wdrip.security.signatures import remove_signature
+from wdrip.store.keys.signed_lists import predates_signatures
 
 
 def find_owner(bucket: Bucket, uid: str) -> Owner | None:
@@ -16,7 +20,18 @@ def find_owner(bucket: Bucket, uid: str) -> Owner | None:
         return None
     key = names.owner_key(uid, max(epochs))
     content = bucket.get_first(key)
-    return None if content is None else read_stored(Owner, content, key)
+    return None if content is None else read_stored(Owner, remove_signature(content), key)
+
+
+def find_later_epoch(bucket: Bucket, record: ClusterRecord) -> int:
+    """Return the highest epoch after the record's whose owner is authentic, or 0 if there is none."""
+    keys = (info.key for info in bucket.list(names.owners_prefix(record.uid)))
+    for key in sorted(keys, key=names.owner_epoch, reverse=True):
+        if names.owner_epoch(key) <= record.epoch:
+            break
+        if bucket.get(key) is not None or predates_signatures(bucket.provider, bucket, record.name):
+            return names.owner_epoch(key)
+    return 0
 
 
 def write_owner(bucket: Bucket, uid: str, owner: Owner) -> bool:

@@ -7,7 +7,7 @@ import asyncio
 import json
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from functools import cached_property
 from types import SimpleNamespace
 
@@ -16,6 +16,7 @@ import pytest
 from activities.backup.backups import apply_retention
 from activities.create.checklist import _require_unused_name
 from activities.create.secrets import Secrets
+from activities.recovery.deltas import _read_point
 from activities.recovery.offers import read_backup_record
 from activities.store import signing
 from activities.store.index import Index
@@ -26,17 +27,20 @@ from activities.support.clients import ConfiguredClients
 from activities.tasks import SecretsTask
 from starters import key as key_command
 from starters.client.session import find_record, list_records, open_bucket, require_record
+from tests.deltas import HISTORY
+from tests.recorded import RecordedCluster
 from tests.starters.key.team import REGION, Team
 from tests.wdrip.backup_entries import entry
 from tests.world.examples import example_config
 from tests.world.stocked import PACKAGE
 from wdrip import names
 from wdrip.clients.oss import Bucket
-from wdrip.errors import InvalidInput, PermanentError, RecordGoneError, TemporaryError
+from wdrip.errors import InvalidInput, PermanentError, RecordGoneError, TakenOverError, TemporaryError
 from wdrip.models.backup.index import SecondCopy
 from wdrip.models.backup.last_recovery import last_recovery_key
 from wdrip.models.backup.timeline import timeline_prefix
 from wdrip.models.base.stored import NotUnderstoodError
+from wdrip.models.cluster.owner import Owner
 from wdrip.models.cluster.record import ClusterRecord, Phase, Versions
 from wdrip.models.deployment import Deployment, OpenWorkflow
 from wdrip.models.package import PackageIndex
@@ -45,10 +49,14 @@ from wdrip.security.bundle import SecretsBundle
 from wdrip.security.encryption import decrypt_object, generate_key_file
 from wdrip.security.key_file import MasterKey
 from wdrip.store.backups import BackupStore
+from wdrip.store.deltas import ForkedDeltaError
+from wdrip.store.ended import MARK_LIFETIME, has_ended, mark_ended
 from wdrip.store.keys.package_hashes import require_trusted, sign_package
 from wdrip.store.keys.rotation import Rotation
 from wdrip.store.keys.signed_bucket import SignedBucket
+from wdrip.store.owners import find_owner, write_owner
 from wdrip.store.second_copies import second_bucket
+from wdrip.store.timeline import TimelineStore
 
 FIRST, SECOND, LATER = "20260101-0000", "20260101-0010", "20260101-0020"
 FORGED_PACKAGE = PACKAGE.model_copy(update={"name": "kubernetes-v1.20.4-linux-amd64", "sha256": "cd" * 32})
@@ -257,6 +265,88 @@ def test_every_kind_of_document_is_signed_readable_and_bound_to_its_key(site):
         for forged in (b'{"a": 1}', stored.replace(b"1", b"2", 1), stored[:-1] + b', "a": 2}'):
             site.plain.put(make_key("prod"), forged)
             assert worker.get(make_key("prod")) is worker.read(make_key("prod")).content is None
+
+
+def mark_delta(bucket: Bucket) -> str:
+    """Mark a delta of `prod` as forked, and return its key."""
+    (delta,) = RecordedCluster(name="prod", uid="uid-prod").record()
+    TimelineStore(bucket, "prod", "uid-prod").mark_damaged(ForkedDeltaError(delta))
+    return delta.key
+
+
+def list_marked(site: Site) -> list[str]:
+    recorded = BackupStore(site.worker(), "prod").index()
+    entries = tuple(backup.model_copy(update={"history": HISTORY}) for backup in recorded.entries)
+    store = TimelineStore(site.worker(), "prod", "uid-prod", recorded.model_copy(update={"entries": entries}))
+    return [span.key for span in store.load().damaged]
+
+
+@pytest.mark.usefixtures("prod")
+def test_only_a_signed_mark_keeps_a_delta_out_of_a_recovery(site):
+    key = mark_delta(site.plain)
+    for mark in list(site.plain.list(timeline_prefix("prod"))):
+        site.plain.put(mark.key.rpartition(".")[0], b"a mark without a suffix")
+    assert list_marked(site) == []
+    mark_delta(site.worker())
+    assert list_marked(site) == [key]
+
+
+def test_the_marks_that_0_6_0_left_still_count_after_a_move_and_a_rotation(site):
+    site.create_old()
+    key = mark_delta(site.plain)
+    site.plain.put(names.backup_replay_failure_key("prod", SECOND), b"the replay has failed")
+    site.move()
+    site.rotate_and_drop_old_key()
+    index = BackupStore(site.worker(), "prod").index()
+    assert list_marked(site) == [key]
+    assert "the replay has failed" in _read_point(site.worker(), index.entries[0], index, None).warning
+
+
+@pytest.mark.usefixtures("prod")
+def test_only_a_signed_failure_of_a_replay_keeps_all_deltas_out_of_a_recovery(site):
+    index, key = BackupStore(site.worker(), "prod").index(), names.backup_replay_failure_key("prod", SECOND)
+    site.plain.put(key, b'{"reason": "it has failed"}')
+    assert _read_point(site.worker(), index.entries[0], index, None) is None
+    site.worker().put(key, b'{"reason": "it has failed"}')
+    assert _read_point(site.worker(), index.entries[0], index, None).warning.endswith(": it has failed")
+
+
+def test_only_a_signed_mark_says_that_a_cluster_was_deleted_even_after_a_rotation(site):
+    site.create()
+    now = datetime.now(UTC)
+    mark_ended(site.plain, "forged", now)
+    mark_ended(site.worker(), "deleted", now)
+    mark_ended(site.worker(), "expired", now - MARK_LIFETIME - timedelta(days=1))
+    site.plain.put("wdrip/ended/copied", site.plain.get("wdrip/ended/deleted"))
+    uids = ("forged", "copied", "deleted", "expired")
+    assert [uid for uid in uids if has_ended(site.worker(), uid)] == ["deleted", "expired"]
+    site.rotate_and_drop_old_key()
+    assert [uid for uid in uids if has_ended(site.worker(), uid)] == ["deleted"]
+
+
+def take_over_and_lose_record(site: Site, bucket: Bucket, epoch: int) -> Owner:
+    owner = Owner.of("another installation", epoch=epoch, run="run", since=datetime.now(UTC))
+    write_owner(bucket, "uid-prod", owner)
+    site.plain.delete(names.cluster_key("prod"))
+    return owner
+
+
+def test_only_a_signed_owner_makes_a_workflow_give_up_the_last_copy_of_its_record(site, prod):
+    take_over_and_lose_record(site, site.plain, prod.epoch + 1)
+    Index(site.clients).save_record(prod)
+    assert read_record(site.clients, prod.key).uid == prod.uid
+    owner = take_over_and_lose_record(site, site.worker(), prod.epoch + 2)
+    with pytest.raises(TakenOverError):
+        Index(site.clients).save_record(prod)
+    # An installation without the key still sees who manages the cluster.
+    assert find_owner(site.plain, prod.uid) == owner
+
+
+def test_an_owner_of_0_6_0_counts_for_a_cluster_that_has_not_moved(site):
+    site.create_old()
+    take_over_and_lose_record(site, site.plain, site.record().epoch + 1)
+    with pytest.raises(TakenOverError):
+        Index(site.clients).save_record(site.record())
 
 
 def test_deleting_the_secrets_or_inventing_a_cluster_opens_nothing(site, prod):

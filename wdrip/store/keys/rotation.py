@@ -28,6 +28,7 @@ from wdrip.planning.keys import SAVE_A_COPY, describe_workers_without_key, list_
 from wdrip.security.encryption import decrypt_object, encrypt_object, load_key, read_key_id
 from wdrip.security.key_file import FIELD, MasterKey, lock_key_file, replace_file
 from wdrip.store.backups import BackupStore
+from wdrip.store.ended import sign_marks_again
 from wdrip.store.keys.encrypted_objects import (
     EncryptedObject,
     OpenBucket,
@@ -168,6 +169,7 @@ class Rotation:
             "the secrets of clusters", reencrypt_remaining, "the key file can still decrypt everything"
         )
         self._reencrypt_object(EncryptedObject(self.bucket, names.PACKAGE_HASHES_KEY), keys, result)
+        sign_marks_again(SignedBucket(self.provider), datetime.now(UTC))
         # A bucket without a key adopts the file's first one, which must not be the retired key.
         if (in_file := load_key(self.provider)).id != fingerprint:
             replace_file(self._path, in_file.select(fingerprint))

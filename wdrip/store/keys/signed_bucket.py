@@ -23,9 +23,12 @@ from wdrip.store.keys.master_key import ensure_key
 from wdrip.store.keys.signing_mark import find_mark
 
 _DOCUMENT = re.compile(
-    rf"{names.BUCKET_PREFIX}/(?:(?:clusters|objects|memory)/(.+)|(?:backup|timeline)/([^/]+)/.+)\.json",
+    rf"{names.BUCKET_PREFIX}/(?:(?:clusters|objects|memory)/(.+)\.json"
+    r"|(?:backup|timeline)/([^/]+)/.+(?:\.json|\.damaged|\.forked|/replay-failure\.log))",
     re.DOTALL,
 )
+_BY_UID = (names.ENDED_PREFIX, names.OWNERS_PREFIX)
+"""The keys of these documents have no cluster's name, so no list can vouch for them."""
 
 _log = getLogger(__name__)
 
@@ -70,7 +73,7 @@ class SignedBucket(Bucket):
         return ObjectContent("" if content is None else found.etag, content)
 
     def _sign(self, key: str, content: bytes) -> bytes:
-        if not find_document_cluster(key):
+        if not find_document_cluster(key) and not key.startswith(_BY_UID):
             return content
         if self._last_keys is None and lacks_keys(self.provider):
             # The first record of a new bucket precedes its first secrets.
@@ -83,14 +86,14 @@ class SignedBucket(Bucket):
         Raises InvalidInput if the key file is missing, or lacks the key of the document's cluster.
         """
         cluster = find_document_cluster(key)
-        if stored is None or not cluster:
+        if stored is None or not (cluster or key.startswith(_BY_UID)):
             return stored
         try:
             keys = self._load_keys()
             if (content := open_document(stored, keys, key)) is not None:
                 return content
             content = remove_signature(stored)
-            if self._accepts_unsigned(cluster, (key, digest_document(content)), keys):
+            if cluster and self._accepts_unsigned(cluster, (key, digest_document(content)), keys):
                 return content
         except InvalidInput:
             if self._requires_key:

@@ -352,7 +352,7 @@ def backup_drill_log_key(cluster: str, date: str) -> str:
 
 
 def backup_replay_failure_key(cluster: str, date: str) -> str:
-    """Bucket key of the reason why a recovery could not replay the backup's deltas (text, no secrets)."""
+    """Bucket key of the reason why a recovery could not replay the backup's deltas (JSON, no secrets)."""
     return f"{backup_folder(cluster)}{date}/replay-failure.log"
 
 

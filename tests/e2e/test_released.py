@@ -2,6 +2,7 @@
 
 # ruff: noqa: F811 - the arguments are imported fixtures
 
+import json
 from contextlib import ExitStack
 from typing import NamedTuple
 
@@ -16,12 +17,15 @@ from tests.e2e.recording import await_recorded
 from tests.e2e.serving import WEB, reach_by_name
 from tests.e2e.two_versions import CLUSTER, Version, own_stack  # noqa: F401 - a fixture
 from tests.world.examples import with_version
-from wdrip import __version__
+from wdrip import __version__, names
 from wdrip.clients.oss import Bucket
 from wdrip.package import NEWEST_VERSION
+from wdrip.security.encryption import load_key
 from wdrip.store.backup_secrets import BackupSecrets
 from wdrip.store.backups import BackupStore
 from wdrip.store.deltas import decode_lineage, list_deltas
+from wdrip.store.keys.signed_bucket import SignedBucket
+from wdrip.store.keys.signing_mark import find_mark
 
 pytestmark = [pytest.mark.machines, pytest.mark.long, pytest.mark.timeout(2400)]
 
@@ -201,6 +205,34 @@ def test_this_code_recovers_the_deltas_of_0_5_0_to_a_point_in_time(own_stack, tm
     assert_nothing_left(stack, CLUSTER)
 
 
+def list_signed_lists(stack):
+    return [info.key for info in Bucket(stack.provider).list(names.signed_lists_prefix(CLUSTER))]
+
+
+def assert_signatures_are_enforced(stack, old_backup):
+    """The worker signs a list with 0.6.0's backup, and an unsigned entry that is added later is ignored."""
+    plain, keys = Bucket(stack.provider), load_key(stack.provider)
+    # The worker checks once a minute, and marks the cluster's secrets last.
+    stack.until(lambda: find_mark(plain, CLUSTER, keys), 300, "the cluster to require signatures")
+    (list_key,) = list_signed_lists(stack)
+    old_record = names.backup_config_key(CLUSTER, old_backup.date)
+    assert old_record in json.loads(plain.get(list_key))["documents"]
+    assert "signature" not in json.loads(plain.get(old_record))
+    assert SignedBucket(stack.provider).get(old_record) == plain.get(old_record)
+
+    # An early date keeps the entry from affecting the dates of the backups that the worker takes meanwhile.
+    date = "20200101-0000"
+    forged = old_backup.model_copy(update={"date": date, "path": names.backup_key(CLUSTER, date)})
+    plain.put(names.backup_entry_key(CLUSTER, date), forged.model_dump_json(indent=2).encode())
+    try:
+        assert BackupStore(plain, CLUSTER).entry(date) is not None
+        accepted = BackupStore(SignedBucket(stack.provider), CLUSTER).scan_entries()
+        assert accepted.find_entry(old_backup.date) is not None
+        assert accepted.find_entry(date) is None
+    finally:
+        plain.delete(names.backup_entry_key(CLUSTER, date))
+
+
 def test_a_cluster_of_0_6_0_is_taken_over_during_a_step_and_recovered_from_its_deltas(
     own_stack, tmp_path_factory
 ):
@@ -219,10 +251,12 @@ def test_a_cluster_of_0_6_0_is_taken_over_during_a_step_and_recovered_from_its_d
         cluster.kubectl("scale", "masterset", "masterset", "--replicas=3")
         cluster.await_healthy(3)
         point, before = record_point(cluster, old, "old"), list_ids()
+        old_backup = BackupStore(Bucket(stack.provider), CLUSTER).index().entries[0]
 
         with new.worker() as new_build:
             cluster.kubectl("scale", "nodepool", POOL, "--replicas=2")
             stack.until(lambda: len(machines(stack, CLUSTER)) == 5, 120, "0.6.0 to launch a worker node")
+            assert list_signed_lists(stack) == []
             new.move_cluster(new_build, "promote")
             new.wdrip("rollout", "status", "-w", "--timeout", "600")
             assert_no_rollback(stack)
@@ -234,7 +268,9 @@ def test_a_cluster_of_0_6_0_is_taken_over_during_a_step_and_recovered_from_its_d
             assert before < list_ids() and len(machines(stack, CLUSTER)) == 5
             assert cluster.get("masterset", "masterset")["status"]["upToDateReplicas"] == 3
             assert cluster.get("nodepool", POOL)["status"]["upToDateReplicas"] == 2
+            assert_signatures_are_enforced(stack, old_backup)
 
+            # The snapshot and the record that this restores are those of 0.6.0, which only the list signs.
             new.wdrip("recover", CLUSTER, "--at", point.at, "--yes")
             cluster.await_healthy(3)
             assert read_secrets(cluster) == point.secrets

@@ -15,7 +15,7 @@ from wdrip.models.package import PackageEntry
 from wdrip.models.reconcile.memory import Memory
 from wdrip.package.versions import companions
 from wdrip.planning.change.machines import PlannedRollouts
-from wdrip.planning.change.manifests import with_manifests
+from wdrip.planning.change.manifests import index_objects, with_manifests
 from wdrip.planning.change.plan import plan_request, require_well_formed, with_plan_digest
 from wdrip.planning.change.rollback import plan_finalize, plan_rollback
 from wdrip.planning.change.rotation import plan_rotation
@@ -52,7 +52,7 @@ def change_activities(world: World) -> list[Callable[[PlanTask], object]]:
         else:
             plan = plan_request(record, task.request, [OLD, NEW], "exact")
             if reference := task.request.manifests_reference:
-                plan = with_manifests(plan, record, [_MANIFEST], Inventory(), reference)
+                plan = with_manifests(plan, record, index_objects([_MANIFEST]), Inventory(), {}, reference)
         rollouts = PlannedRollouts.of(record, plan.stages, plan.template)
         masters = [machine for machine in seen.machines if rollouts.replaces(machine, None, Memory())]
         plan = plan.model_copy(update={"local_data": list_world_losses(world, masters)})

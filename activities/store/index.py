@@ -6,13 +6,21 @@ from datetime import UTC, datetime
 from pydantic import ValidationError
 from temporalio import activity
 
+from activities.store.failed_creates import read_failed_create
 from activities.store.logs import remove_logs
 from activities.store.records import DOCUMENTS, lock_record, read_record, require_owner
 from activities.support.clients import Clients
 from activities.tasks import OwnershipTask
 from wdrip import names
 from wdrip.clients.oss import Bucket
-from wdrip.errors import InvalidInput, PermanentError, TakenOverError, TemporaryError, WdripError
+from wdrip.errors import (
+    InvalidInput,
+    PermanentError,
+    RecordGoneError,
+    TakenOverError,
+    TemporaryError,
+    WdripError,
+)
 from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.base.stored import Stored, read_stored
 from wdrip.models.cluster.owner import Owner
@@ -89,8 +97,13 @@ class Owners:
         the cluster and `take_over` is not set.
         """
         any_epoch = task.cluster.model_copy(update={"epoch": 0, "as_of": None})
-        # Bypass the cache: the record is written back below, and a stale copy would undo later changes.
-        record = read_record(self._clients, any_epoch, fresh=True)
+        try:
+            # Bypass the cache: the record is written back below, and a stale copy would undo later changes.
+            record = read_record(self._clients, any_epoch, fresh=True)
+        except RecordGoneError:
+            if (failed := read_failed_create(self._clients, any_epoch)) is None:
+                raise
+            record = failed
         bucket, now = self._clients.bucket(record.provider), datetime.now(UTC)
         owner, installation = find_owner(bucket, record.uid), self._clients.installation()
         epoch = choose_epoch(

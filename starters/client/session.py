@@ -111,7 +111,16 @@ def find_record(bucket: "Bucket", cluster: str) -> ClusterRecord | None:
     key = names.cluster_key(cluster)
     log_verbose(f"oss get object from [oss://{bucket.name}/{key}]")
     content = bucket.get(key)
-    return None if content is None else read_stored(ClusterRecord, content, key)
+    return None if content is None else _parse_record(content, cluster)
+
+
+def _parse_record(content: bytes, cluster: str) -> ClusterRecord:
+    key = names.cluster_key(cluster)
+    record = read_stored(ClusterRecord, content, key)
+    # A name without secrets may have a forged record, which must not lead a request to another cluster.
+    if record.name != cluster:
+        raise NotUnderstoodError(f"{key} has the record of another cluster, {record.name}")
+    return record
 
 
 def list_cluster_names(bucket: "Bucket") -> list[str]:
@@ -146,7 +155,7 @@ def require_record(bucket: "Bucket", cluster: str) -> ClusterRecord:
     content = read_document(bucket, key)
     if content is None:
         raise no_such_cluster(cluster)
-    return read_stored(ClusterRecord, content, key)
+    return _parse_record(content, cluster)
 
 
 def no_such_cluster(name: str) -> InvalidInput:

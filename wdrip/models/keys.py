@@ -99,6 +99,9 @@ class SignedList(Stored):
 
     documents: dict[str, str]
     """The sha256 of each document, by its key in the bucket."""
+    cluster_uids: tuple[str, ...] = ()
+    """The clusters whose backups are among them."""
+    written: AwareDatetime | None = None
 
 
 @dataclass(frozen=True)

@@ -5,6 +5,7 @@
 
 import asyncio
 import json
+import time
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
@@ -19,12 +20,12 @@ from activities.create.secrets import Secrets
 from activities.recovery.deltas import _read_point
 from activities.recovery.offers import read_backup_record
 from activities.store import signing
-from activities.store.index import Index
+from activities.store.index import Index, Owners
 from activities.store.packages import read_package_index
 from activities.store.records import read_record
 from activities.store.signing import UNSIGNED_WRITERS, SigningWatch, enforce_for
 from activities.support.clients import ConfiguredClients
-from activities.tasks import SecretsTask
+from activities.tasks import OwnershipTask, SecretsTask
 from starters import key as key_command
 from starters.client.session import find_record, list_records, open_bucket, require_record
 from tests.deltas import HISTORY
@@ -34,6 +35,7 @@ from tests.wdrip.backup_entries import entry
 from tests.world.examples import example_config
 from tests.world.stocked import PACKAGE
 from wdrip import names
+from wdrip.clients.errors import ImmutableError
 from wdrip.clients.oss import Bucket
 from wdrip.errors import InvalidInput, PermanentError, RecordGoneError, TakenOverError, TemporaryError
 from wdrip.models.backup.index import SecondCopy
@@ -41,7 +43,7 @@ from wdrip.models.backup.last_recovery import last_recovery_key
 from wdrip.models.backup.timeline import timeline_prefix
 from wdrip.models.base.stored import NotUnderstoodError
 from wdrip.models.cluster.owner import Owner
-from wdrip.models.cluster.record import ClusterRecord, Phase, Versions
+from wdrip.models.cluster.record import ClusterRecord, MachineRecord, Phase, Versions
 from wdrip.models.deployment import Deployment, OpenWorkflow
 from wdrip.models.package import PackageIndex
 from wdrip.planning.recovery.doubts import describe_newer_backup
@@ -52,6 +54,7 @@ from wdrip.store.backups import BackupStore
 from wdrip.store.deltas import ForkedDeltaError
 from wdrip.store.ended import MARK_LIFETIME, has_ended, mark_ended
 from wdrip.store.keys.package_hashes import require_trusted, sign_package
+from wdrip.store.keys.restore import restore_key_file
 from wdrip.store.keys.rotation import Rotation
 from wdrip.store.keys.signed_bucket import SignedBucket
 from wdrip.store.owners import find_owner, write_owner
@@ -121,10 +124,11 @@ class Site:
     def back_up(self, bucket: Bucket, *dates: str, name: str = "prod", **changes: object) -> None:
         secrets = self.plain.get(names.secrets_key(name)) or bucket.get(names.backup_secrets_key(name, FIRST))
         for date in dates:
-            made = entry(date, name=name, cluster_uid=f"uid-{name}", **changes)
+            made = entry(date, name=name, **{"cluster_uid": f"uid-{name}"} | changes)
             bucket.put(made.path, b"snapshot")
             bucket.put(names.backup_secrets_key(name, date), secrets)
-            bucket.put(names.backup_config_key(name, date), self.record(name).model_dump_json().encode())
+            record = self.record(name, uid=made.cluster_uid)
+            bucket.put(names.backup_config_key(name, date), record.model_dump_json().encode())
             BackupStore(bucket, name, indexed=bucket.name == self.plain.name).write_entry(made)
 
     def index_packages(self, *packages) -> None:
@@ -388,7 +392,146 @@ def test_deleting_the_lists_adds_nothing_unsigned(site, is_deleted):
     site.back_up(site.plain, LATER)
     site.index_packages(FORGED_PACKAGE)
     site.move()
-    assert (site.dates(), site.trusts(FORGED_PACKAGE)) == ([], False)
+    assert (site.dates(), site.trusts(FORGED_PACKAGE)) == ([SECOND, FIRST], False)
+
+
+@pytest.mark.parametrize("is_rotated", [False, True])
+def test_backups_can_be_restored_without_their_list(site, prod, is_rotated):
+    if is_rotated:
+        site.rotate_and_drop_old_key()
+    for found in list(site.plain.list(names.signed_lists_prefix("prod"))):
+        site.plain.delete(found.key)
+    assert site.dates() == [SECOND, FIRST]
+    assert read_backup_record(site.clients, prod.provider, entry(FIRST, name="prod")).uid == prod.uid
+    for key in (names.backup_entry_key("prod", FIRST), names.backup_config_key("prod", FIRST)):
+        site.plain.put(key, site.plain.get(key).replace(b"uid-prod", b"uid-prot"))
+        assert site.worker().get(key) is None
+
+
+def make_copies_immutable(site, monkeypatch):
+    def protect(method):
+        def call(bucket, key, *content):
+            if bucket.name == site.plain_copies.name and bucket.head(key) is not None:
+                raise ImmutableError("the object is immutable")
+            return method(bucket, key, *content)
+
+        return call
+
+    for name in ("put", "delete"):
+        monkeypatch.setattr(Bucket, name, protect(getattr(Bucket, name)))
+
+
+def test_an_immutable_second_copy_without_a_list_is_not_locked_out(site, monkeypatch):
+    site.create_old()
+    with monkeypatch.context() as patch:
+        make_copies_immutable(site, patch)
+        site.move()
+    (found,) = site.plain_copies.list(names.signed_lists_prefix("prod"))
+    site.plain_copies.delete(found.key)
+    assert site.dates(bucket=site.plain_copies) == [SECOND, FIRST]
+
+
+@pytest.mark.parametrize("is_rotated", [False, True])
+def test_a_cluster_that_an_older_version_creates_under_a_signed_name_gets_its_own_list(
+    site, monkeypatch, is_rotated
+):
+    site.create_old()
+    make_copies_immutable(site, monkeypatch)
+    site.delete()
+    site.move()
+    # Certificates have whole seconds.
+    time.sleep(1)
+    site.write_record(site.plain, uid="second")
+    bundle = SecretsBundle.new(site.bundle.kubeadm_token)
+    site.plain.put(names.secrets_key("prod"), site.team.encrypt("prod", bundle.to_bytes()))
+    if is_rotated:
+        Rotation(site.team.provider, site.plain, dict, dict, print, 0)._sign_documents(
+            site.plain, "prod", site.team.keys, None
+        )
+    buckets, escaped = (site.plain, site.plain_copies), names.backup_entry_key("prod", "20260102-0000")
+    for bucket in buckets:
+        site.back_up(bucket, LATER, cluster_uid="second")
+        site.back_up(bucket, "20260103-0000")
+        forged = entry("20260102-0000", name="prod", cluster_uid="uid-prod").model_dump_json().encode()
+        bucket.put(escaped, forged.replace(b"uid-prod", rb"\u0075id-prod"))
+        assert site.dates(bucket=bucket) == [LATER, SECOND, FIRST]
+    changed = names.backup_config_key("prod", FIRST)
+    site.plain.put(changed, site.record(uid="second").model_dump_json().encode())
+    site.move()
+    assert (find_record(site.worker(), "prod").uid, site.worker().get(changed)) == ("second", None)
+    for bucket in buckets:
+        site.back_up(bucket, "20260201-0000", cluster_uid="second")
+        assert site.dates(bucket=bucket) == [LATER, SECOND, FIRST]
+
+
+def test_old_secrets_that_are_put_back_do_not_pass_for_a_new_cluster(site):
+    site.create_old()
+    saved = site.plain.get(names.secrets_key("prod"))
+    site.delete()
+    site.move()
+    site.plain.put(names.secrets_key("prod"), saved)
+    site.write_record(site.plain, uid="second")
+    site.back_up(site.plain, LATER, cluster_uid="second")
+    site.move()
+    assert (site.dates(), find_record(site.worker(), "prod")) == ([SECOND, FIRST], None)
+
+
+def take_failed_create(site, monkeypatch, tagged, **changes):
+    """Adopt an unsigned record without secrets. tagged: the uid on the stack of its name."""
+    site.write_record(site.plain, **{"phase": Phase.FAILED} | changes)
+    stack = SimpleNamespace(tags={names.TAG_CLUSTER_UID: tagged})
+    ros = SimpleNamespace(find_stack={names.stack_name("prod"): "own"}.get, stack={"own": stack}.get)
+    monkeypatch.setattr(ConfiguredClients, "ros", lambda *_: ros)
+    key = require_record(open_bucket(site.team.provider), "prod").key
+    return Owners(site.clients).take_cluster(OwnershipTask(cluster=key, run="run"))
+
+
+@pytest.mark.parametrize("phase", [Phase.CREATING, Phase.FAILED])
+def test_a_failed_create_of_an_older_version_is_adopted_without_what_its_record_names(
+    site, monkeypatch, phase
+):
+    foreign = MachineRecord(
+        instance_id="i-foreign", role=names.ROLE_MASTER, zone_id="z", private_ip="10.0.0.1"
+    )
+    taken = take_failed_create(site, monkeypatch, "uid-prod", phase=phase, stack_id="x", machines=[foreign])
+    for record in (taken, read_record(site.clients, taken.key)):
+        assert (record.uid, record.phase, record.stack_id, record.machines) == (
+            "uid-prod",
+            Phase.FAILED,
+            "",
+            [],
+        )
+
+
+def test_an_unsigned_record_without_secrets_is_not_adopted_if_it_may_be_forged(site, monkeypatch):
+    with pytest.raises(InvalidInput, match=f"delete oss://.*{names.cluster_key('prod')}"):
+        take_failed_create(site, monkeypatch, "uid-prod", uid="uid-other")
+    with pytest.raises(RecordGoneError):
+        take_failed_create(site, monkeypatch, "uid-prod", phase=Phase.RUNNING)
+    assert site.worker().get(names.cluster_key("prod")) is None
+
+
+def test_a_command_does_not_follow_a_forged_record_to_another_cluster(site, prod):
+    site.plain.put(names.cluster_key("ghost"), prod.model_dump_json(by_alias=True).encode())
+    for read in (find_record, require_record):
+        with pytest.raises(NotUnderstoodError, match="record of another cluster"):
+            read(open_bucket(site.team.provider), "ghost")
+
+
+@pytest.mark.parametrize("is_replaced", [False, True])
+def test_a_removed_key_stays_removed_once_the_access_key_is_replaced(site, is_replaced):
+    site.create()
+    old = site.team.keys.id
+    site.rotate_and_drop_old_key()
+    copies = {info.key: site.plain.get(info.key) for info in site.plain.list(names.WRAPPED_KEYS_PREFIX)}
+    if is_replaced:
+        site.team.configure(**site.team.new_access_key())
+    site.team.check_keys()
+    for key, content in copies.items():
+        site.plain.put(key, content)
+    site.team.key_file.unlink()
+    restore_key_file(site.team.provider, site.plain, site.clients._load, print)
+    assert (old in site.team.keys.ids) is not is_replaced
 
 
 def test_a_cluster_of_an_older_worker_is_not_locked_out_by_another(site):

@@ -42,7 +42,7 @@ from wdrip.store.keys.index import update_index
 from wdrip.store.keys.master_key import list_encrypted_objects, require_active_key, resolve_key_index
 from wdrip.store.keys.secrets_lock import LEASE, Lock, LockedError, rotation_lock
 from wdrip.store.keys.signed_bucket import SignedBucket
-from wdrip.store.keys.signed_lists import predates_signatures, write_signed_list
+from wdrip.store.keys.signed_lists import awaits_list, sign_and_mark
 from wdrip.store.keys.wrapped import CannotWrapError, list_holders, read_wrapped, store_wrapped
 
 PAUSE_SECONDS = 1.0
@@ -243,12 +243,12 @@ class Rotation:
         """Sign a list of the cluster's authentic documents, so that they stay valid without the old key."""
         self._renew_lock()
         prefix = names.signed_lists_prefix(cluster)
-        if predates_signatures(self.provider, bucket, cluster) and not any(bucket.list(prefix)):
+        if awaits_list(self.provider, bucket, cluster):
             # An older worker may still manage the cluster, and a list would lock it out.
             return
         try:
             # The command's own bucket also returns the documents that it cannot verify.
-            write_signed_list(SignedBucket(bucket.provider), cluster, keys.id)
+            sign_and_mark(SignedBucket(bucket.provider), cluster, keys)
         except InvalidInput as error:
             result.left[f"oss://{bucket.name}/{prefix}{keys.id}.json"] = error.problem
 

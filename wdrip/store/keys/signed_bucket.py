@@ -5,6 +5,7 @@ would decide something, as that of a backup's entry does, `read_document` tells 
 """
 
 import hashlib
+import json
 import re
 from contextlib import suppress
 from functools import lru_cache
@@ -20,7 +21,7 @@ from wdrip.security.encryption import lacks_keys, load_key
 from wdrip.security.key_file import MasterKey
 from wdrip.security.signatures import open_document, remove_signature, sign_document
 from wdrip.store.keys.master_key import ensure_key
-from wdrip.store.keys.signing_mark import find_mark
+from wdrip.store.keys.signing_mark import find_mark, has_unmarked_since, read_backup_hashes
 
 _DOCUMENT = re.compile(
     rf"{names.BUCKET_PREFIX}/(?:(?:clusters|objects|memory)/(.+)\.json"
@@ -45,16 +46,16 @@ def digest_document(content: bytes) -> str:
 
 
 class SignedBucket(Bucket):
-    """A document is authentic if it is signed, if it is in its cluster's signed list, or if its cluster is
-    from before signatures and has no such list yet."""
+    """A document is authentic if it is signed, if its cluster's signed list or its backup's secrets have its
+    hash, or if its cluster is from before signatures and has no such list yet."""
 
     def __init__(self, provider: Provider, *, requires_key: bool = True) -> None:
         """requires_key: False for commands, which also show the clusters whose key they do not have."""
         super().__init__(provider)
         self._requires_key = requires_key
         self._last_keys: MasterKey | None = None
-        self._listed: dict[str, frozenset[tuple[str, str]]] = {}
-        """The keys and hashes in each cluster's signed lists. They stay here if the lists are deleted."""
+        self._listed: dict[str, list[SignedList]] = {}
+        """The signed lists of each name. They stay here if they are deleted."""
 
     def put(self, key: str, content: bytes) -> str:
         return super().put(key, self._sign(key, content))
@@ -71,6 +72,13 @@ class SignedBucket(Bucket):
             return found
         content = self._verify(key, found.content)
         return ObjectContent("" if content is None else found.etag, content)
+
+    def is_name_reused(self, cluster: str) -> bool:
+        """True if the name has a signed list, and a cluster without signatures was created after it."""
+        keys = self._load_keys()
+        self._read_lists(cluster, keys)
+        times = [one.written for one in self._listed.get(cluster, ()) if one.written]
+        return bool(times) and has_unmarked_since(self, cluster, keys, max(times))
 
     def _sign(self, key: str, content: bytes) -> bytes:
         if not find_document_cluster(key) and not key.startswith(_BY_UID):
@@ -93,7 +101,7 @@ class SignedBucket(Bucket):
             if (content := open_document(stored, keys, key)) is not None:
                 return content
             content = remove_signature(stored)
-            if cluster and self._accepts_unsigned(cluster, (key, digest_document(content)), keys):
+            if cluster and self._accepts_unsigned(cluster, key, content, keys):
                 return content
         except InvalidInput:
             if self._requires_key:
@@ -102,15 +110,26 @@ class SignedBucket(Bucket):
         _warn_once(f"oss://{self.name}/{key}", digest_document(stored))
         return None
 
-    def _accepts_unsigned(self, cluster: str, item: tuple[str, str], keys: MasterKey) -> bool:
-        if item in self._listed.get(cluster, ()):
+    def _accepts_unsigned(self, cluster: str, key: str, content: bytes, keys: MasterKey) -> bool:
+        digest = digest_document(content)
+        if self._is_listed(cluster, key, digest):
             return True
         # The mark is written after the list. Reading it first cannot find the mark, and miss the list.
         mark = find_mark(self, cluster, keys)
         self._read_lists(cluster, keys)
-        if cluster in self._listed:
-            return item in self._listed[cluster]
-        return not (self._requires_key if mark is None else mark)
+        if cluster not in self._listed and not (self._requires_key if mark is None else mark):
+            return True
+        if self._is_listed(cluster, key, digest):
+            return True
+        date = names.backup_date(cluster, key)
+        if date and read_backup_hashes(self, cluster, date, keys).get(key) == digest:
+            return True
+        if mark is not False or any(_concerns(one, cluster, key, content) for one in self._listed[cluster]):
+            return False
+        return self.is_name_reused(cluster)
+
+    def _is_listed(self, cluster: str, key: str, digest: str) -> bool:
+        return any(one.documents.get(key) == digest for one in self._listed.get(cluster, ()))
 
     def _read_lists(self, cluster: str, keys: MasterKey) -> None:
         lists = []
@@ -118,7 +137,7 @@ class SignedBucket(Bucket):
             if content := open_document(super().get(info.key) or b"", keys, info.key):
                 lists.append(read_stored(SignedList, content, info.key))
         if lists:
-            self._listed[cluster] = frozenset(item for one in lists for item in one.documents.items())
+            self._listed[cluster] = lists
 
     def _load_keys(self) -> MasterKey:
         """Return the keys. If their file is lost or damaged, backups and healing go on with the last ones."""
@@ -128,6 +147,19 @@ class SignedBucket(Bucket):
             with suppress(InvalidInput):
                 self._last_keys = load_key(self.provider)
         return self._last_keys
+
+
+def _concerns(signed: SignedList, cluster: str, key: str, content: bytes) -> bool:
+    """True if the document is part of a backup in the list, or names one of the list's clusters."""
+    date = names.backup_date(cluster, key)
+    if date and names.backup_entry_key(cluster, date) in signed.documents:
+        return True
+    try:
+        # An escape sequence must not hide a uid.
+        text = json.dumps(json.loads(content))
+    except (ValueError, RecursionError):
+        text = ""
+    return any(uid in key or uid in text for uid in signed.cluster_uids)
 
 
 @lru_cache(1024)

@@ -4,10 +4,11 @@ Signing each document in place would race with the worker that updates it, and i
 bucket. A cluster gets a list when it has moved from wdrip 0.6.0 or earlier, and at each rotation of the key.
 """
 
-from collections.abc import Iterator
+import json
+from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from functools import partial
+from datetime import UTC, datetime
 from logging import getLogger
 
 from wdrip import names
@@ -23,6 +24,7 @@ from wdrip.security.key_file import MasterKey
 from wdrip.security.signatures import list_signers, open_document, remove_signature
 from wdrip.store.keys.encrypted_objects import (
     PARALLEL_READS,
+    EncryptedObject,
     OpenBucket,
     backup_secrets,
     cluster_names,
@@ -32,7 +34,7 @@ from wdrip.store.keys.encrypted_objects import (
 from wdrip.store.keys.master_key import require_key
 from wdrip.store.keys.package_hashes import sign_existing_packages
 from wdrip.store.keys.secrets_lock import lock_secrets
-from wdrip.store.keys.signed_bucket import digest_document, find_document_cluster
+from wdrip.store.keys.signed_bucket import SignedBucket, digest_document, find_document_cluster
 from wdrip.store.keys.signing_mark import add_mark, find_mark
 
 _log = getLogger(__name__)
@@ -43,6 +45,14 @@ def predates_signatures(provider: Provider, bucket: Bucket, cluster: str) -> boo
     with suppress(InvalidInput):
         return find_mark(bucket, cluster, load_key(provider)) is False
     return False
+
+
+def awaits_list(provider: Provider, bucket: Bucket, cluster: str) -> bool:
+    """True if the cluster predates signatures, and its name has no list, or only an earlier cluster's."""
+    if not predates_signatures(provider, bucket, cluster):
+        return False
+    has_list = any(bucket.list(names.signed_lists_prefix(cluster)))
+    return not has_list or SignedBucket(bucket.provider).is_name_reused(cluster)
 
 
 def enforce_signatures(provider: Provider, bucket: Bucket, cluster: str, open_bucket: OpenBucket) -> None:
@@ -60,36 +70,65 @@ def enforce_signatures(provider: Provider, bucket: Bucket, cluster: str, open_bu
             try:
                 second = open_bucket(name, region)
                 if predates_signatures(provider, second, cluster):
-                    _sign_and_mark(second, cluster, keys)
+                    sign_and_mark(second, cluster, keys)
             except (ForbiddenError, NotFoundError, InvalidInput) as error:
                 _log.warning("the copies of %s in bucket %s cannot be signed: %s", cluster, name, error)
-        _sign_and_mark(bucket, cluster, keys)
+        sign_and_mark(bucket, cluster, keys)
         for secrets in cluster_secrets(bucket, cluster):
             add_mark(secrets, keys)
     _log.info("signed the record and the backups of %s; unsigned ones are ignored from now on", cluster)
 
 
-def write_signed_list(bucket: Bucket, cluster: str, fingerprint: str) -> None:
-    """Replace the cluster's lists by one with the documents that are authentic now.
+def sign_and_mark(bucket: Bucket, cluster: str, keys: MasterKey) -> None:
+    """Write the list, and mark the backups' secrets: any of them could later pass for the cluster's own.
 
-    bucket: a `SignedBucket` that requires the key. fingerprint: the bucket's active key.
+    bucket: a `SignedBucket` that requires the key. keys: with the bucket's active key selected.
     """
-    prefix = names.signed_lists_prefix(cluster)
+    by_date: dict[str, dict[str, str]] = {}
+    for key, digest in _write_signed_list(bucket, cluster, keys.id).items():
+        by_date.setdefault(names.backup_date(cluster, key), {})[key] = digest
+
+    def mark(secrets: EncryptedObject) -> None:
+        add_mark(secrets, keys, by_date.get(secrets.date) if secrets.date else None)
+
+    with ThreadPoolExecutor(PARALLEL_READS) as pool:
+        list(pool.map(mark, backup_secrets(bucket, cluster)))
+
+
+def _write_signed_list(bucket: Bucket, cluster: str, fingerprint: str) -> dict[str, str]:
+    """Replace the cluster's lists by one with the documents that are authentic now. Return their hashes."""
+    prefix, now = names.signed_lists_prefix(cluster), datetime.now(UTC)
     listed = [key for key in _list_keys(bucket, cluster) if find_document_cluster(key)]
     old_lists = [key for key in listed if key.startswith(prefix)]
     keys = [key for key in listed if key not in old_lists]
     with ThreadPoolExecutor(PARALLEL_READS) as pool:
-        contents = zip(keys, pool.map(bucket.get, keys), strict=True)
-        documents = {key: digest_document(content) for key, content in contents if content is not None}
+        read = zip(keys, pool.map(bucket.get, keys), strict=True)
+        contents = {key: content for key, content in read if content is not None}
+    documents = {key: digest_document(content) for key, content in contents.items()}
     if not documents:
-        return
+        return {}
+    signed = SignedList(documents=documents, cluster_uids=_list_uids(contents, cluster), written=now)
     own_key = f"{prefix}{fingerprint}.json"
+    if own_key in old_lists and SignedBucket(bucket.provider).is_name_reused(cluster):
+        # An immutable bucket would keep the list of the earlier cluster.
+        own_key = f"{prefix}{fingerprint}-{now:%Y%m%d-%H%M%S}.json"
     # In an immutable bucket, the list is that of an earlier attempt, and the older ones cannot be deleted.
     with suppress(ImmutableError):
-        bucket.put(own_key, SignedList(documents=documents).model_dump_json(indent=2).encode())
+        bucket.put(own_key, signed.model_dump_json(indent=2).encode())
         for key in old_lists:
             if key != own_key:
                 bucket.delete(key)
+    return documents
+
+
+def _list_uids(contents: Mapping[str, bytes], cluster: str) -> tuple[str, ...]:
+    """Return the uids in the entries of backups."""
+    uids = set[str]()
+    for key, content in contents.items():
+        if key == names.backup_entry_key(cluster, names.backup_date(cluster, key)):
+            with suppress(ValueError, LookupError, TypeError, RecursionError):
+                uids.add(str(json.loads(content)["cluster_uid"]))
+    return tuple(sorted(uids - {""}))
 
 
 def list_unverifiable(keys: MasterKey, bucket: Bucket, open_bucket: OpenBucket) -> Iterator[str]:
@@ -114,13 +153,6 @@ def _list_unverifiable(bucket: Bucket, cluster: str, keys: MasterKey) -> Iterato
         is_listed = (key, digest_document(remove_signature(content))) in listed
         if signers and set(signers).isdisjoint(keys.ids) and not is_listed:
             yield f"oss://{bucket.name}/{key} is signed with key {signers[0]}, which the file lacks"
-
-
-def _sign_and_mark(bucket: Bucket, cluster: str, keys: MasterKey) -> None:
-    """Write the list, and mark the backups' secrets: any of them could later pass for the cluster's own."""
-    write_signed_list(bucket, cluster, keys.id)
-    with ThreadPoolExecutor(PARALLEL_READS) as pool:
-        list(pool.map(partial(add_mark, keys=keys), backup_secrets(bucket, cluster)))
 
 
 def _list_keys(bucket: Bucket, cluster: str) -> Iterator[str]:

@@ -18,6 +18,7 @@ from wdrip.models.cluster.digests import master_digest, worker_digest
 from wdrip.planning.change.preflight.arguments import check_new_kubelet_gates
 from wdrip.planning.change.preflight.scope import Scope
 from wdrip.planning.change.stages import list_stages
+from wdrip.store.keys.package_hashes import sign_package
 
 GATE = {"kubelet": {"featureGates": {"OnlyInTheNewVersion": True}}}
 
@@ -70,6 +71,7 @@ def test_rollback_names_a_kubelet_gate_that_was_added_after_the_upgrade(cluster)
 def test_upgrade_of_etcd_alone_is_refused_for_a_member_without_a_machine(cluster):
     old = cluster.record.software
     new = old.model_copy(update={"versions": old.versions.model_copy(update={"etcd": "3.7.4"})})
+    sign_package(cluster.cloud.provider(""), cluster.cloud.oss, new)
     cluster.set_members(*(name.rpartition(".")[0] for name in cluster.masters), "192.168.9.9")
     findings = cluster.check(Template(software=new), StageKind.ROLL_MASTERS)
     assert_finds(findings, ("etcd", "Error", "has no machine"))

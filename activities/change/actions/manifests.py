@@ -32,9 +32,10 @@ def plan_manifests(
     try:
         with cluster_api(clients, record) as api:
             inventory = read_inventory(api)
+            untracked = list_untracked(record, objects, lacks_inventory=not inventory.digests)
             inherited = {
                 name: compare_inherited(api, objects[name])
-                for name in select_inherited(objects, inventory, list_untracked(record, objects))
+                for name in select_inherited(objects, inventory, untracked)
             }
     except TemporaryError:
         # The rest of the change may be what repairs the API server, or the access to it.

@@ -40,9 +40,16 @@ def select_changed(objects: Mapping[str, Manifest], inventory: Inventory) -> dic
     return {name: one for name, one in objects.items() if inventory.digests.get(name) != digest_of(one)}
 
 
-def list_untracked(record: ClusterRecord, objects: Mapping[str, Manifest]) -> list[str]:
-    """Return the names of the files that wdrip 0.6.0 or earlier may have applied."""
-    earlier = record.manifests.untracked if record.manifests else _file_names(record.config.addons.manifests)
+def list_untracked(
+    record: ClusterRecord, objects: Mapping[str, Manifest], *, lacks_inventory: bool = False
+) -> list[str]:
+    """Return the names of the files that wdrip 0.6.0 or earlier may have applied.
+
+    lacks_inventory: a recovery may have restored the objects of such a release, whatever the record says.
+    """
+    earlier = list(record.manifests.untracked) if record.manifests else []
+    if lacks_inventory or record.manifests is None:
+        earlier += _file_names(record.config.addons.manifests)
     files = {manifest.file for manifest in objects.values()}
     # A file that is no longer listed may have been renamed to any of the others.
     return sorted(set(earlier) if files.issuperset(earlier) else files)
@@ -85,8 +92,8 @@ def with_manifests(
     inherited: the comparison with the cluster of each object of `select_inherited`.
     reference: the bucket key of `objects`.
     """
-    failure, untracked = record.manifests.failure if record.manifests else "", list_untracked(record, objects)
-    if inventory is None and untracked:
+    failure = record.manifests.failure if record.manifests else ""
+    if inventory is None and list_untracked(record, objects):
         # The stage could bring back deleted objects that the plan has not named.
         warning = f"{_FIELD}: the API server does not answer, so they are not applied; repeat the command"
         return plan.model_copy(update={"warnings": [*plan.warnings, warning]})
@@ -101,6 +108,7 @@ def with_manifests(
         kind=StageKind.APPLY_MANIFESTS, title="Apply the changed manifests", manifests_reference=reference
     )
     others = [row for row in plan.differences if row.field != _FIELD]
+    untracked = list_untracked(record, objects, lacks_inventory=not (inventory and inventory.digests))
     return plan.model_copy(
         update={
             "summary": plan.summary if others else f"Change {_FIELD}",

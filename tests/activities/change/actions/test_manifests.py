@@ -10,6 +10,7 @@ from wdrip import names
 from wdrip.errors import InvalidInput, TemporaryError
 from wdrip.models.change.plan import ChangePlan, ChangeRequest
 from wdrip.models.change_state.change import Change
+from wdrip.models.change_state.manifests import ManifestsState
 from wdrip.models.config.manifests import Manifest, pack_manifests
 from wdrip.planning.change.differences import with_value
 from wdrip.security.bundle import SecretsBundle
@@ -148,6 +149,15 @@ def test_an_unchanged_file_of_an_earlier_release_changes_nothing(cluster):
     files = {"old.yaml": {"web": {"image": 1, "replicas": 1}}}
     assert cluster.plan(files).is_empty
     assert "new" in cluster.apply(files | {"new.yaml": {"new": 1}})
+    assert cluster.spec("web") == {"image": 1, "replicas": 9}
+
+
+def test_an_unchanged_file_changes_no_size_after_a_recovery_from_an_earlier_release(cluster):
+    cluster.inherit("web", {"image": 1, "replicas": 9}, edited=["replicas"])
+    cluster.record = cluster.record.model_copy(update={"manifests": ManifestsState()})
+    files = {"old.yaml": {"web": {"image": 1, "replicas": 1}}}
+    assert cluster.plan(files).is_empty
+    cluster.apply(files | {"new.yaml": {"new": 1}})
     assert cluster.spec("web") == {"image": 1, "replicas": 9}
 
 

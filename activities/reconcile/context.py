@@ -236,14 +236,14 @@ def _prepare_memory(loaded: LoadedMemory, task: Task, notes: list[str]) -> Memor
     """Return the stored memory of earlier passes, with the workflow's recent attempts added."""
     stored = loaded.document
     memory = stored.memory if stored else task.seed or Memory()
+    if loaded.version < task.memory_version and not loaded.fresh:
+        # Another Temporal worker may have cached the current memory; this copy would lose attempts.
+        raise TemporaryError(
+            "the reconciliation state cannot be read, and this worker's cached copy is stale"
+        )
     if stored is None and task.memory_version:
         notes.append("the reconciliation state is gone from the bucket; all grace periods restart")
     elif stored is not None and stored.version < task.memory_version:
-        if not loaded.fresh:
-            # Another Temporal worker may have cached the current memory; this copy would lose attempts.
-            raise TemporaryError(
-                "the reconciliation state cannot be read, and this worker's cached copy is stale"
-            )
         # The symptoms in the stale copy may have ended since.
         memory = memory.model_copy(update={"first_seen": {}})
         notes.append("a stale copy of the reconciliation state was read; all grace periods restart")

@@ -224,11 +224,12 @@ def test_symptom_timers_restart_with_a_stale_memory(
     assert any("stale copy" in note for note in found.notes)
 
 
+@pytest.mark.parametrize("is_cached", [True, False])
 def test_stale_cached_memory_is_not_used_while_the_bucket_is_unreachable(
-    access: Access, world: World, record: ClusterRecord, monkeypatch: pytest.MonkeyPatch
+    access: Access, world: World, record: ClusterRecord, monkeypatch: pytest.MonkeyPatch, is_cached: bool
 ) -> None:
     settle(access, record)
-    old = LoadedMemory(world.memories[record.name], fresh=False)
+    old = LoadedMemory(world.memories[record.name] if is_cached else None, fresh=False)
     monkeypatch.setattr(access, "memory", lambda _: old)
     with pytest.raises(TemporaryError, match="cached copy is stale"):
         run_pass(access, record, memory_version=world.memories[record.name].version + 1)

@@ -194,6 +194,8 @@ class OfferTask(BaseModel):
     """True if a lost quorum is the only reason for the recovery."""
     backup_failure: Text = ""
     """Why the backup just before has failed; empty if it succeeded, or none was tried."""
+    memory_version: int = 0
+    """The newest version of the stored memory that the workflow knows of; 0 if none."""
 
 
 class SizesTask(BaseModel):
@@ -224,6 +226,8 @@ class RecoverTask(BaseModel):
     """The restored cluster's network, once its identity is staged. The record gets it after the recovery."""
     last_changes: LastChanges | None = None
     """What has been taken from the old masters so far."""
+    memory_version: int = 0
+    """See `OfferTask`."""
 
     @property
     def backup(self) -> BackupEntry:

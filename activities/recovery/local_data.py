@@ -21,22 +21,23 @@ def read_protected_data(
     machines: Sequence[MachineState],
     *,
     live: bool,
+    memory_version: int,
 ) -> dict[str, NodeData]:
     """Return the data of the machines that must not be destroyed, by instance id.
 
     live: ask the old API server. Without it, or if it does not respond, what was last seen counts.
     In an outage that rules no data out, so only a recovery to the newest state deletes such a machine.
+    memory_version: see `read_cluster_data`.
     """
     nodes = [machine.node_name for machine in machines]
     try:
-        # The first pass follows the create at once, so a missing memory was lost.
-        memory = recall_memory(clients, record.key, nodes, 1)
+        memory = recall_memory(clients, record.key, nodes, memory_version)
     except WdripError as error:
         # Nothing else knows where a pod that is gone has left data.
         unknown = NodeData(unknown=str(error))
         return {one.instance_id: unknown for one in machines if not may_destroy(one, unknown, None)}
     if live and nodes:
-        found = read_cluster_data(clients, record, nodes, 1)
+        found = read_cluster_data(clients, record, nodes, memory_version)
     elif was_unreadable(plan):
         found = {node: recall_unreadable(memory, node) for node in nodes}
     else:

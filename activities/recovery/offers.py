@@ -108,7 +108,8 @@ class RecoveryOffers(ActivityGroup):
         plan = plan.model_copy(
             update={"sizes": sizes, "newest": task.request.is_for_newest, "seen_revision": seen}
         )
-        return with_last_changes(self._add_source_details(self._add_local_volumes(plan, record), record))
+        plan = self._add_local_volumes(plan, record, task.memory_version)
+        return with_last_changes(self._add_source_details(plan, record))
 
     def _repeat_recovery(
         self, task: OfferTask, record: ClusterRecord, store: BackupStore, restored: RestoredState
@@ -212,7 +213,7 @@ class RecoveryOffers(ActivityGroup):
         plan = with_deltas(plan.model_copy(update={"at": request.at}), point, now, task.last_revision)
         return plan.with_doubt(doubts.describe_newer_backup(plan, index) if request.is_for_newest else "")
 
-    def _add_local_volumes(self, plan: RecoveryPlan, record: ClusterRecord) -> RecoveryPlan:
+    def _add_local_volumes(self, plan: RecoveryPlan, record: ClusterRecord, version: int) -> RecoveryPlan:
         """Return the plan with the local data of the machines that it replaces."""
         try:
             machines = machines_in_service(self._clients.ecs(record.provider), record)
@@ -221,7 +222,9 @@ class RecoveryOffers(ActivityGroup):
             return plan
         replaced = [machine for machine in machines if not plan.in_place or machine.role == names.ROLE_MASTER]
         # Without a quorum, each request to the API server would only time out.
-        data = read_protected_data(self._clients, record, plan, replaced, live=not plan.only_while_lost)
+        data = read_protected_data(
+            self._clients, record, plan, replaced, live=not plan.only_while_lost, memory_version=version
+        )
         return with_local_volumes(plan, data)
 
     def _add_source_details(self, plan: RecoveryPlan, record: ClusterRecord) -> RecoveryPlan:

@@ -157,7 +157,11 @@ def _list_deletable(
     ]
     # A request to an API server that is down, or that refuses writes by now, would prolong the outage.
     is_down = has_begun or plan.only_while_lost or plan.takes_last_changes
-    protected = set(read_protected_data(clients, task.record, plan, served, live=not is_down))
+    protected = set(
+        read_protected_data(
+            clients, task.record, plan, served, live=not is_down, memory_version=task.memory_version
+        )
+    )
     if task.last_changes:
         protected.update(task.last_changes.unread)
     if not plan.deletes_volumes:

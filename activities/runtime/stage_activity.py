@@ -25,6 +25,7 @@ class StageCall:
     attempt_id: str
     machine: MachineRecord | None
     last_changes: LastChanges | None = None
+    memory_version: int = 0
 
     @property
     def backup(self) -> BackupEntry:
@@ -42,7 +43,7 @@ class StageCall:
 def read_stage(clients: Clients, task: RecoverTask) -> StageCall:
     """Add the cluster's record to the task. Raises as `read_record` does."""
     record = task.plan.apply_settings(read_record(clients, task.cluster)).with_network(task.network)
-    return StageCall(record, task.plan, task.attempt_id, task.machine, task.last_changes)
+    return StageCall(record, task.plan, task.attempt_id, task.machine, task.last_changes, task.memory_version)
 
 
 Owner = TypeVar("Owner", bound=ActivityGroup)

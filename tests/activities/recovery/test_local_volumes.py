@@ -73,10 +73,13 @@ def consent(plan):
     return plan.model_copy(update={"deletes_volumes": True})
 
 
-def stop(recovery, plan, last_changes=None):
+def stop(recovery, plan, last_changes=None, memory_version=1):
     """Stop the old machines, and return the task that retires them."""
     new = recovery.add("i-new", names.ROLE_COMING, recovery=ATTEMPT)
-    task = recovery.task(plan.backup, new).model_copy(update={"plan": plan, "last_changes": last_changes})
+    task = recovery.task(plan.backup, new)
+    task = task.model_copy(
+        update={"plan": plan, "last_changes": last_changes, "memory_version": memory_version}
+    )
     ids = recovery.run(OldMachines(recovery.cloud.clients()).stop_old_machines, task)
     recovery.cloud.api.down = 0
     consented = plan.consented_volumes
@@ -208,9 +211,17 @@ def test_old_machines_need_consent_if_the_memory_is_lost(recovery, api, is_down,
     del recovery.objects[names.memory_key("c1")]
     if is_down:
         lose_quorum(recovery)
-    plan = make_offer(recovery)
+    plan = make_offer(recovery, memory_version=1)
     assert plan.local_volumes[0].endswith("memory in the bucket was lost on i-m1")
     assert recover(recovery, consent(plan) if is_consented else plan) == ({} if is_consented else BOTH)
+
+
+def test_a_recovery_before_the_first_pass_holds_no_empty_machine(recovery, api):
+    clear(api)
+    del recovery.objects[names.memory_key("c1")]
+    plan = make_offer(recovery)
+    assert not plan.local_volumes
+    assert retire(recovery, stop(recovery, plan, memory_version=0)) == {}
 
 
 def test_a_recovered_cluster_that_cannot_be_read_is_tried_again_before_machines_are_held(recovery, api):

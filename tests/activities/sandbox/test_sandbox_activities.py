@@ -96,7 +96,7 @@ def test_reconciliation_and_recovery_ignore_the_machine_and_a_delete_removes_it(
 
     recovery.add("i-old", names.ROLE_MASTER)
     stage = recovery.task(recovery.back_up(), recovery.add("i-new", names.ROLE_COMING))
-    recovery.run(OldMachines(clients).stop_old_machines, stage)
+    assert recovery.run(OldMachines(clients).stop_old_machines, stage) == ("i-old",)
     assert recovery.machine("i-old") == (names.ROLE_RETIRED, "Stopped")
     assert recovery.machine(sandbox) == (names.ROLE_COMING, "Running")
 

@@ -85,8 +85,10 @@ class RecoverOperation(LongOperation[RecoverRequest, OfferResponse]):
         self.begin()
         await self._save_phase(Phase.RECOVERING, "Mark the cluster as being recovered")
         # Accept a stale copy of the record, because the write above may have failed.
-        key = self.cluster.record.key.any_copy
-        task = RecoverTask(cluster=key, plan=plan, attempt_id=workflow.uuid4().hex[:16])
+        key, version = self.cluster.record.key.any_copy, self.state.reconcile.memory_version
+        task = RecoverTask(
+            cluster=key, plan=plan, attempt_id=workflow.uuid4().hex[:16], memory_version=version
+        )
         unwritten_before = self.state.unwritten
         if Stage.WRITE_SIZES in plan.steps:
             # The child overwrites the restored MasterSet and NodePool sizes with the current ones. Mark that

@@ -155,6 +155,7 @@ class Offers:
             last_revision=observed.last_revision if observed else None,
             only_while_lost=only_while_lost,
             backup_failure=backup_failure,
+            memory_version=self._state.reconcile.memory_version,
         )
         summary = f"Plan a recovery of {self._cluster.name}"
         deadline = _LONG_PLAN_DEADLINE if request.at or backup_failure else PLAN_DEADLINE

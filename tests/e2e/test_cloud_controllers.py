@@ -5,6 +5,7 @@ import time
 from pathlib import Path
 
 import pytest
+from temporalio.testing import ActivityEnvironment
 
 from activities.create.manifests import apply_changed, read_inventory
 from activities.observation.tainted_nodes import with_tainted_nodes
@@ -48,7 +49,7 @@ def test_only_changed_manifests_are_applied_and_a_rejected_one_is_named_until_it
         )
         with plane.open_api() as api:
             listed = index_objects(read_manifests("manifests", "own.yaml", text))
-            failures = apply_changed(api, listed, read_inventory(api))
+            failures = ActivityEnvironment().run(apply_changed, api, listed, read_inventory(api))
             assert len(select_changed(listed, read_inventory(api))) == len(failures)
         return failures
 

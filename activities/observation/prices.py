@@ -12,8 +12,8 @@ from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import Observed
 from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.change.price import BilledDisk, BilledMachine
-from wdrip.planning.events.problems import MAX_ACTIONS
 from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.reconcile.verdict import MAX_ACTIONS
 
 MAX_SECONDS = 3.0
 """How long a pass waits for all prices together."""

@@ -10,7 +10,6 @@ from temporalio import activity
 from temporalio.exceptions import CancelledError
 
 from activities.observation.cluster import observe
-from activities.reconcile.metrics import record_observation
 from activities.reconcile.status import StatusTask, write_status
 from activities.reconcile.tasks import Forget, PassTask, RecordChange, StepWatchTask
 from activities.store.index import read_stored_objects
@@ -23,30 +22,20 @@ from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord
 from wdrip.models.observation.cluster import ClusterObservation, Observed
 from wdrip.models.observation.workload import ScalingDecision
-from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.pause import Pause
 from wdrip.models.reconcile.stored_memory import REWRITE_AFTER, StoredMemory
-from wdrip.planning.facts.blockers import (
-    find_problems,
-    observed_blockers,
-    recovery_blockers,
-    select_write_blockers,
-)
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.credentials import forget_denied_attempts
 from wdrip.planning.facts.known_machines import retain_workers
 from wdrip.planning.facts.local_data import add_mounts, mark_forgotten, mark_restored
-from wdrip.planning.facts.network_policies import policy_blockers
 from wdrip.planning.facts.symptoms import refresh_memory
-from wdrip.planning.facts.system_events import cloud_blockers
-from wdrip.planning.gates.pause import pause_blockers, record_pauses
+from wdrip.planning.gates.pause import record_pauses
 from wdrip.planning.healing.lost_nodes import record_lost_nodes
 from wdrip.planning.healing.workers import record_held
 from wdrip.planning.pools.autoscaler.plan import record_scaling
 from wdrip.planning.pools.baseline import record_baselines
-from wdrip.planning.pools.kept import list_kept_warnings
-from wdrip.planning.rotation.dependents import rotation_blockers, update_dependents
+from wdrip.planning.rotation.dependents import update_dependents
 
 Task = PassTask | StepWatchTask
 
@@ -228,7 +217,6 @@ def begin_pass(access: Access, task: Task) -> PassContext:
     previous = forget_denied_attempts(previous, access.credentials(record), observation.at)
     memory = _update_memory(previous, observed, record, task)
     objects, stored = _store_objects(access, record, observed, task, notes)
-    record_observation(record, observation, memory, objects)
     return PassContext(access, task, record, loaded, previous, observed, memory, objects, stored, notes)
 
 
@@ -275,7 +263,7 @@ def _list_older_nodes(record: ClusterRecord, observation: ClusterObservation, fo
 
 
 def _update_memory(previous: Memory, observed: Observed, record: ClusterRecord, task: Task) -> Memory:
-    """Return the memory with the observation's symptoms, pauses, held machines and blockers."""
+    """Return the memory with the observation's symptoms, pauses and held machines."""
     observation = observed.observation
     memory = refresh_memory(previous, observation, observed.pools, record.config.node_setup.extra_time)
     if task.unwritten:
@@ -286,14 +274,8 @@ def _update_memory(previous: Memory, observed: Observed, record: ClusterRecord, 
     memory = record_pauses(memory, observation, _find_pause(task, record, observation.at))
     memory = record_lost_nodes(ControlPlane(observation, memory, record.config, record))
     memory = record_held(ControlPlane(observation, memory, record.config, record))
-    # Failed writes are reported until the next status is written.
-    failed_writes = select_write_blockers(previous.obstacles) if observation.api is Health.HEALTHY else ()
-    blockers = (*find_problems(observation, memory), *observed_blockers(observation), *failed_writes)
-    blockers += (*recovery_blockers(task.addons), *pause_blockers(memory, observation))
-    blockers += (*cloud_blockers(memory, observation), *policy_blockers(observation, record))
     plane = ControlPlane(observation, memory, record.config, record)
-    blockers += (*rotation_blockers(plane), *list_kept_warnings(plane))
-    return memory.model_copy(update={"obstacles": blockers, "dependents": update_dependents(plane)})
+    return memory.model_copy(update={"dependents": update_dependents(plane)})
 
 
 def _find_pause(task: Task, record: ClusterRecord, now: datetime) -> Pause | None:

@@ -6,7 +6,7 @@ workflow. The observation is not, so the history does not grow with the cluster.
 """
 
 import itertools
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from logging import getLogger
@@ -25,13 +25,12 @@ from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.cluster import ClusterObservation
 from wdrip.models.reconcile.decision import Act, Decision, QuorumLost, Wait
 from wdrip.models.reconcile.members import Health
-from wdrip.models.reconcile.memory import ActionNeeded
 from wdrip.models.reconcile.step_kind import StepKind
-from wdrip.planning.events.problems import list_actions_needed, list_problems, list_stalls, list_unknown
+from wdrip.planning.events.problems import list_notifications, list_unknown
 from wdrip.planning.facts.blockers import (
     FailedWrite,
     select_write_blockers,
-    write_blockers,
+    with_failed_writes,
 )
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.load_checks import is_measuring
@@ -39,10 +38,13 @@ from wdrip.planning.facts.network_check import is_probing
 from wdrip.planning.facts.retries import SETUP_STEPS
 from wdrip.planning.gates.backoff import count_repeat, drop_finished_repeats, is_backoff_over
 from wdrip.planning.pools.reclaims import MAX_RECLAIMS, list_unhandled, uses_spot
-from wdrip.planning.pools.scale import why_drain_is_preempted
-from wdrip.planning.reconcile.decide import Plan, decide, why_preempted
-from wdrip.planning.reconcile.gaps import CLUSTER, Gap, find_gaps
+from wdrip.planning.pools.turns import why_drain_is_preempted
+from wdrip.planning.reconcile.decide import decide
+from wdrip.planning.reconcile.findings import CLUSTER, Plan
+from wdrip.planning.reconcile.gaps import Gap, find_gaps
+from wdrip.planning.reconcile.preemption import why_preempted
 from wdrip.planning.reconcile.stalls import Stalls, track_progress
+from wdrip.planning.reconcile.verdict import list_problems
 from wdrip.planning.recovery.approval import describe_quorum_return
 
 WATCH_SECONDS = (20, 20)
@@ -89,8 +91,9 @@ def reconcile(access: Access, task: PassTask) -> Pass:
     record_etcd_metrics(context.record.name, observation, context.memory)
     change = context.update_record()
     plan = _plan_next_step(context, task)
-    _remember_actions_needed(context, plan, list_actions_needed(context.plane, plan))
+    _store_verdict(context, plan)
     reported = _report(context, plan)
+    record_observation(context.record, observation, context.memory, context.objects)
     version = context.save_memory(plan.scaling)
     revisions = [member.revision for member in context.memory.last_members if member.revision is not None]
     # A recovery needs the desired number of masters even when the API server is down.
@@ -109,21 +112,21 @@ def reconcile(access: Access, task: PassTask) -> Pass:
         record=change,
         memory_version=version,
         reported=reported,
-        write_failed=bool(select_write_blockers(context.memory.obstacles)),
+        write_failed=bool(select_write_blockers(context.memory.problems)),
         measures_load=is_measuring(context.memory, observation.at)
         or is_probing(context.memory.network_check),
         notes=tuple(context.notes),
         uses_spot=uses_spot(observation),
         reclaims=dict(itertools.islice(list_unhandled(context.memory).items(), MAX_RECLAIMS)),
         actions_needed=context.memory.actions_needed,
-        problems=list_problems(plane, plan, task.backups),
+        problems=list_notifications(context.memory.problems),
         unknown=list_unknown(plane, plan, task.backups),
         checked_parts=plan.complete,
     )
 
 
 def watch(access: Access, task: StepWatchTask, wait: Callable[[float], None]) -> StepPreemption:
-    """Observe the cluster until the running step must be preempted, or a stall begins or ends.
+    """Observe the cluster until the running step must be preempted, or a watched problem begins or ends.
 
     `wait` sleeps between observations for the given seconds, and may raise to end the watch.
     """
@@ -144,26 +147,23 @@ def watch(access: Access, task: StepWatchTask, wait: Callable[[float], None]) ->
 def _observe_step(access: Access, task: StepWatchTask) -> StepPreemption | None:
     """Observe once, and return what the workflow must know; None if there is nothing."""
     context = begin_pass(access, task)
-    step, plane = task.step, context.plane
-    reason = why_preempted(plane, step)
+    step, plane, plan = task.step, context.plane, _decide(context)
+    reason = why_preempted(plane, plan, step)
     # A drain may also be preempted by the step that the planners would choose now. That does not apply while
     # the pools still have a restored backup's sizes (`task.unwritten`), which would mislead the planners.
-    may_preempt_drain = step.step is StepKind.SHRINK_POOL and not task.unwritten
-    plan = _decide(context)
-    if may_preempt_drain and not reason:
+    if not reason and not task.unwritten:
         reason = why_drain_is_preempted(plane, step, plan.chosen)
+    _store_verdict(context, plan)
     if task.report and not reason:
         _report(context, replace(plan, chosen=step), draining=step.target.instance_ids)
-    if not task.unwritten:
-        # No pass runs during a step, and a blocked drain can last a day. The other waits stay as they were.
-        waits = [action for action in context.memory.actions_needed if action.reason != Reason.STALLED]
-        _remember_actions_needed(context, plan, waits)
+    record_observation(context.record, plane.observation, context.memory, context.objects)
     context.save_memory(plan.scaling)
     if reason:
         return StepPreemption(reason=reason)
-    stalls = list_stalls(context.memory)
-    is_news = {stall.subject for stall in stalls} != set(task.stalled)
-    return StepPreemption(reason="", stalls=stalls) if is_news else None
+    # No pass runs during a step, and a blocked drain can last a day.
+    watched = tuple(problem for problem in context.memory.problems if problem.is_watched)
+    is_news = {problem.subject for problem in watched} != set(task.watched)
+    return StepPreemption(reason="", problems=watched) if is_news else None
 
 
 def _plan_next_step(context: PassContext, task: PassTask) -> Plan:
@@ -176,8 +176,6 @@ def _plan_next_step(context: PassContext, task: PassTask) -> Plan:
     plan = _decide(context, released_key, ignore_specs=bool(task.unwritten))
     if plan.pending is not None:
         context.memory = drop_finished_repeats(context.memory, plan.pending)
-    blockers = (*context.memory.obstacles, *plan.deferred)
-    context.memory = context.memory.model_copy(update={"obstacles": blockers})
     if task.unwritten and not isinstance(plan.chosen, Act | QuorumLost):
         # The cluster must not look settled while it still has a backup's sizes.
         wait = Wait(message=task.unwritten, reason_code=Reason.SIZES_NOT_WRITTEN)
@@ -185,13 +183,15 @@ def _plan_next_step(context: PassContext, task: PassTask) -> Plan:
     return plan
 
 
-def _remember_actions_needed(context: PassContext, plan: Plan, waits: Sequence[ActionNeeded]) -> None:
-    """Record the stalls and the `waits` that need a user, and update the metrics if they changed."""
-    stalls, before = _find_stalls(context, plan), context.memory.actions_needed
-    update = {"actions_needed": (*waits, *stalls.actions), "shortfalls": dict(stalls.shortfalls)}
+def _store_verdict(context: PassContext, plan: Plan) -> None:
+    """Put the cluster's problems, and the progress of each of its parts, into the memory."""
+    task, stalls = context.task, _find_stalls(context, plan)
+    during_step = isinstance(task, StepWatchTask)
+    problems = list_problems(
+        context.plane, plan, task.backups, task.addons, stalls.problems, during_step=during_step
+    )
+    update = {"problems": problems, "shortfalls": dict(stalls.shortfalls)}
     context.memory = context.memory.model_copy(update=update)
-    if context.memory.actions_needed != before:
-        record_observation(context.record, context.observed.observation, context.memory, context.objects)
 
 
 def _find_stalls(context: PassContext, plan: Plan) -> Stalls:
@@ -200,6 +200,10 @@ def _find_stalls(context: PassContext, plan: Plan) -> Stalls:
     if step is not None and pause is not None and plane.at < pause.until:
         # A pause that begins during the step is not in the task, but the workflow writes it to the record.
         return Stalls()
+    if step is not None and context.task.unwritten:
+        # The planners have seen a restored backup's sizes.
+        stalls = (problem for problem in plane.memory.problems if problem.reason == Reason.STALLED)
+        return Stalls(plane.memory.shortfalls, tuple(stalls))
     try:
         gaps = find_gaps(plane, context.observed, plan)
     except Exception as error:  # noqa: BLE001
@@ -244,16 +248,15 @@ def _report(context: PassContext, plan: Plan, draining: tuple[str, ...] = ()) ->
         record=context.record,
         observed=context.observed,
         memory=memory,
-        masters=plan.masters,
-        scaling=plan.scaling,
+        plan=plan,
         done=task.unreported if isinstance(task, PassTask) else (),
         events=task.events if isinstance(task, PassTask) else (),
         backups=task.backups,
         addons=task.addons,
         draining=draining,
     )
-    status_digest = digest(status, plan.chosen)
-    failed_writes = select_write_blockers(memory.obstacles)
+    status_digest = digest(status)
+    failed_writes = select_write_blockers(memory.problems)
     must_write = status.done or status.events or draining or failed_writes
     if status_digest == memory.reported and not must_write:
         return True
@@ -276,10 +279,8 @@ def _write_status(context: PassContext, status: StatusTask, status_digest: str) 
         # No status has this digest, so the next pass writes again.
         status_digest = ""
         errors = error.errors if isinstance(error, IncompleteStatusError) else []
-    earlier_failures = select_write_blockers(memory.obstacles)
-    other_blockers = [blocker for blocker in memory.obstacles if blocker not in earlier_failures]
-    blockers = (*other_blockers, *write_blockers(errors))
-    context.memory = memory.model_copy(update={"reported": status_digest, "obstacles": blockers})
+    problems = with_failed_writes(memory.problems, errors)
+    context.memory = memory.model_copy(update={"reported": status_digest, "problems": problems})
     return bool(status_digest)
 
 

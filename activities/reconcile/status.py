@@ -5,7 +5,7 @@ import re
 import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, replace
 from datetime import datetime
 from functools import cached_property, partial
 
@@ -29,22 +29,15 @@ from wdrip.models.events.event import Event
 from wdrip.models.observation.addon import AddonHealth
 from wdrip.models.observation.cluster import Observed
 from wdrip.models.observation.workload import PoolObservation, ScalingDecision
-from wdrip.models.reconcile.decision import Decision
 from wdrip.models.reconcile.memory import MASTERS, Attempt, Memory, pool_group
 from wdrip.planning.change.sequencer import change_conditions
 from wdrip.planning.etcd.space import describe_database_size
 from wdrip.planning.facts.blockers import (
     FailedWrite,
-    blocker_conditions,
-    observed_blockers,
-    select_write_blockers,
-    write_blockers,
+    with_failed_writes,
 )
 from wdrip.planning.facts.control_plane import ControlPlane
-from wdrip.planning.facts.network_check import report_blocked_network
 from wdrip.planning.facts.topology import missing_labels
-from wdrip.planning.gates.machine_guards import guard_step
-from wdrip.planning.gates.overload import report_overloads
 from wdrip.planning.gates.pause import hold_if_paused
 from wdrip.planning.masters.status import masters_status
 from wdrip.planning.pools.drain import BlockedPod, find_blocked_pods
@@ -53,8 +46,8 @@ from wdrip.planning.pools.node_labels import (
     find_stale_exclusions,
     find_stale_nodes,
 )
-from wdrip.planning.pools.scale import plan_pool
-from wdrip.planning.pools.status import pool_status, with_transition_times
+from wdrip.planning.pools.status import pool_status
+from wdrip.planning.reconcile.findings import Plan
 
 MAX_SECONDS = 15
 """Only essential writes begin after this time: a webhook that hangs takes seconds for each."""
@@ -126,9 +119,8 @@ class StatusTask:
     record: ClusterRecord
     observed: Observed
     memory: Memory
-    masters: Decision
-    """See `Plan`. The decision for each pool is computed again from the other fields."""
-    scaling: Mapping[str, ScalingDecision] = field(default_factory=dict)
+    """With the verdict of this pass."""
+    plan: Plan
     done: tuple[Attempt, ...] = ()
     """The attempts since the last status. Each becomes an Event."""
     draining: tuple[str, ...] = ()
@@ -143,16 +135,19 @@ class StatusTask:
         return ControlPlane(self.observed.observation, self.memory, self.record.config, self.record)
 
 
-def digest(task: StatusTask, chosen: Decision) -> str:
-    """Return a digest of everything that the status depends on. chosen: the next step."""
+def digest(task: StatusTask) -> str:
+    """Return a digest of everything that the status depends on."""
     observation = task.observed.observation
     inputs = (
         [(health.reason, health.message) if health else "" for health in (task.backups, task.addons)],
-        task.masters.model_dump_json(),
+        task.plan.masters.model_dump_json(),
         sorted((machine, certificate.ends) for machine, certificate in task.memory.certificates.items()),
-        chosen.model_dump_json(),
+        task.plan.chosen.model_dump_json(),
         sorted((machine.instance_id, machine.status, machine.price) for machine in observation.machines),
-        sorted((node.name, node.ready, node.unschedulable) for node in observation.nodes or ()),
+        sorted(
+            (node.name, node.ready, node.unschedulable, node.lacks_network)
+            for node in observation.nodes or ()
+        ),
         sorted(
             (member.id, member.learner, member.leader, member.health) for member in observation.members or ()
         ),
@@ -163,9 +158,7 @@ def digest(task: StatusTask, chosen: Decision) -> str:
         observation.master_set.model_dump_json() if observation.master_set else "",
         [pool.model_dump_json() for pool in observation.node_pools or ()],
         observation.backends,
-        [blocker for blocker in task.memory.obstacles if not select_write_blockers([blocker])],
-        [wait.message for wait in report_overloads(task.plane)],
-        [wait.message for wait in report_blocked_network(task.memory.network_check)],
+        with_failed_writes(task.memory.problems, ()),
         task.memory.unelected,
         task.memory.pause,
         change_conditions(task.record.change),
@@ -184,7 +177,7 @@ def digest(task: StatusTask, chosen: Decision) -> str:
         (task.memory.held, observation.node_data),
         [
             (name, scaling.reason, scaling.unplaced, scaling.unplaced_count)
-            for name, scaling in sorted(task.scaling.items())
+            for name, scaling in sorted(task.plan.scaling.items())
         ],
     )
     return hashlib.sha256(repr(inputs).encode()).hexdigest()
@@ -211,7 +204,7 @@ def write_status(clients: Clients, task: StatusTask) -> None:
             uids["MasterSet", MASTER_SET_NAME] = master_set["metadata"]["uid"]
         for event in build_cluster_events(task.done, task.events, uids):
             writes.attempt("events", partial(api.add_event, event), fail_fast=True)
-        for event in _build_pod_events(task.scaling, observation.at):
+        for event in _build_pod_events(task.plan.scaling, observation.at):
             writes.attempt("events", partial(_add_pod_event, api, event))
         _write_nodes(api, writes, task)
         if master_set is not None:
@@ -257,13 +250,10 @@ def _add_pod_event(api: ClusterApi, event: Json) -> None:
 
 
 def _write_master_set(api: ClusterApi, task: StatusTask, raw: Json, errors: Sequence[FailedWrite]) -> None:
-    """Write the MasterSet's status, with conditions for blockers, failed writes and the current change."""
-    previous = _parse_conditions(raw)
-    status = masters_status(task.plane, task.masters, previous, task.backups, task.addons)
-    blockers = blocker_conditions((*observed_blockers(task.observed.observation), *write_blockers(errors)))
-    others = [*blockers, *change_conditions(task.record.change)]
-    timed = with_transition_times(others, previous, status.observed_generation, task.plane.at)
-    status = status.model_copy(update={"conditions": [*status.conditions, *timed]})
+    """Write the MasterSet's status. errors: the writes that have just failed."""
+    memory = task.memory.model_copy(update={"problems": with_failed_writes(task.memory.problems, errors)})
+    plane = replace(task.plane, memory=memory)
+    status = masters_status(plane, task.plan.masters, _parse_conditions(raw), task.backups, task.addons)
     _write_if_changed(api, MASTER_SETS, raw, status)
 
 
@@ -274,13 +264,12 @@ def _write_node_pool(api: ClusterApi, writes: _ApiWrites, task: StatusTask, raw:
     if pool is None:
         return
     refused = _add_finalizer(api, writes, raw)
-    facts, scaling = task.observed.pools.get(name, PoolObservation()), task.scaling.get(name)
+    facts, scaling = task.observed.pools.get(name, PoolObservation()), task.plan.scaling.get(name)
     if facts.workloads_ready and not task.draining:
         # The workloads of the last drain are Ready again, so stop tracking them.
         writes.attempt("nodepools", partial(write_evicted, api, name, None))
     blocked = _read_blocked_pods(api, task, name)
-    decision = guard_step(plane, plan_pool(plane, pool, facts, task.record.config.iaas.all_zones, scaling))
-    decision = hold_if_paused(plane.memory, decision)
+    decision = hold_if_paused(plane.memory, task.plan.for_pool(name))
     status = pool_status(plane, pool, decision, facts, _parse_conditions(raw), blocked, refused, scaling)
     writes.attempt("nodepools/status", partial(_write_if_changed, api, NODE_POOLS, raw, status))
 

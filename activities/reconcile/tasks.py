@@ -9,14 +9,14 @@ from wdrip.models.base.event_kind import EventKind
 from wdrip.models.base.text import Text
 from wdrip.models.base.workflow_state import Compact
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord, MachineRecord
-from wdrip.models.events.alerts import Problem
 from wdrip.models.events.event import Event
 from wdrip.models.observation.addon import AddonHealth
 from wdrip.models.reconcile.decision import Act, Decision
 from wdrip.models.reconcile.local_data import Mount
 from wdrip.models.reconcile.members import Health
-from wdrip.models.reconcile.memory import ActionNeeded, Attempt, Memory
+from wdrip.models.reconcile.memory import Attempt, Memory
 from wdrip.models.reconcile.pause import Pause
+from wdrip.models.reconcile.problem import Problem
 
 
 class Forget(StrEnum):
@@ -133,10 +133,11 @@ class Pass(Compact):
     """True if the workflow must watch for notices that ECS reclaims spot instances."""
     reclaims: dict[str, str] = Field(default_factory=dict)
     """The notices that have no outcome yet, see `ReclaimTask.machines`."""
-    actions_needed: tuple[ActionNeeded, ...] = ()
+    actions_needed: tuple[Problem, ...] = ()
+    """The part of the verdict that the Web UI shows."""
     problems: tuple[Problem, ...] = ()
     unknown: tuple[EventKind, ...] = ()
-    """For these three, see `wdrip.planning.events.problems`."""
+    """For both, see `wdrip.planning.events.problems`."""
     checked_parts: bool = False
     """See `Alerts.observe`."""
 
@@ -147,13 +148,13 @@ class StepWatchTask(_ObservationTask):
     step: Act
     report: bool = False
     """True to write the step's progress into the status of MasterSet and NodePools."""
-    stalled: tuple[str, ...] = ()
-    """The subjects of the stalls that the workflow knows of."""
+    watched: tuple[str, ...] = ()
+    """See `Alerts.watched`."""
 
 
 class StepPreemption(Compact):
-    """Why the running step must be preempted, or else which stalls the watch has found."""
+    """Why the running step must be preempted, or else which problems the watch has found."""
 
     reason: Text
-    stalls: tuple[Problem, ...] | None = None
-    """Set if a stall has begun or ended. The step then continues, and the workflow starts another watch."""
+    problems: tuple[Problem, ...] | None = None
+    """Set if a watched one has begun or ended. The step continues, and the workflow starts another watch."""

@@ -37,6 +37,8 @@ if TYPE_CHECKING:
 _QUERY_TIMEOUT = timedelta(seconds=5)
 """`wdrip status` must not hang while Temporal is unreachable."""
 
+_CHECK_ACCESS = "try again, or check your access to the bucket with `wdrip doctor`"
+
 _Answer = TypeVar("_Answer")
 
 
@@ -132,25 +134,11 @@ async def _read_statuses(
     )
     now = datetime.now(UTC)
     statuses = [build_status(cluster, management.get(cluster.record.name), context, now) for cluster in facts]
-    pairs = zip(statuses, facts, strict=True)
-    await asyncio.gather(*(asyncio.to_thread(_add_recording, bucket, *pair) for pair in pairs))
     for status in statuses:
         if single_copy and status.phase is Phase.RUNNING:
             status.health = ClusterHealth.UNHEALTHY
             status.reasons.append(single_copy)
     return [status.model_copy(update={"reminders": reminders}) for status in statuses]
-
-
-def _add_recording(bucket: "Bucket", status: ClusterStatus, facts: Facts) -> None:
-    """Add the continuous backup to `status`. Its problem is only a warning, because snapshots continue."""
-    try:
-        recording = read_recording(bucket, facts.backups or BackupIndex(), facts.record)
-    except WdripError as error:
-        status.notes.append(f"deltas cannot be read: {error}")
-        return
-    status.continuous_backup = recording
-    if recording and recording.reason:
-        status.warnings.append(f"{recording.reason}: {recording.message}")
 
 
 async def _read_facts(client: Service | str, bucket: "Bucket", record: ClusterRecord) -> Facts:
@@ -163,16 +151,20 @@ async def _read_facts(client: Service | str, bucket: "Bucket", record: ClusterRe
         try:
             return await asyncio.to_thread(read)
         except WdripError as error:
-            facts.problems.append(f"{what} cannot be read: {error}")
+            facts.unreadable.append(f"{what} cannot be read: {error}; {_CHECK_ACCESS}")
             return None
 
-    facts.backups, facts.objects, memory, facts.full_drills, sandboxes, _ = await asyncio.gather(
+    facts.backups, facts.objects, facts.full_drills, sandboxes, _ = await asyncio.gather(
         from_bucket("backups", lambda: _read_backups(bucket, record)),
         from_bucket("MasterSet and NodePools", lambda: _read_objects(bucket, record)),
-        from_bucket("the last observation", lambda: read_memory(bucket, record)),
         from_bucket("the latest full drill", store.full_drills),
         from_bucket("sandboxes", lambda: store.machines(datetime.now(UTC))),
         _add_workflow_state(client, facts),
+    )
+    # The verdict is read after the query, so that it is not older than the progress.
+    memory, facts.recording = await asyncio.gather(
+        from_bucket("the last observation", lambda: read_memory(bucket, record)),
+        from_bucket("deltas", lambda: read_recording(bucket, facts.backups or BackupIndex(), record)),
     )
     facts.sandboxes = sandboxes or []
     if memory is not None:
@@ -196,7 +188,7 @@ async def _add_workflow_state(client: Service | str, facts: Facts) -> None:
         facts.query_error = error.message
         return
     except PermanentError as error:
-        facts.problems.append(f"the current operation cannot be read: {error}")
+        facts.unreadable.append(f"the current operation cannot be read: {error}")
         return
     if progress.uid == record.uid:
         facts.progress, facts.offer = progress, offered.offer

@@ -17,6 +17,8 @@ from wdrip import names
 from wdrip.models.api.conditions import NEEDS_USER, Reason
 from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.backup.index import BackupEntry, BackupIndex, Quality
+from wdrip.models.backup.timeline import Recording
+from wdrip.models.base.event_kind import EventKind
 from wdrip.models.base.times import describe_duration
 from wdrip.models.change_state.change import ChangePhase, StageKind
 from wdrip.models.change_state.rotation import RotationPhase
@@ -27,6 +29,7 @@ from wdrip.models.cluster.rotation_advice import describe_interruption, describe
 from wdrip.models.reconcile.dependents import Dependent, NameList
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Memory
+from wdrip.models.reconcile.problem import Problem
 from wdrip.models.recovery.plan import Offer
 from wdrip.models.sandbox.drill import FullDrills
 from wdrip.models.sandbox.machine import SandboxMachine
@@ -37,10 +40,7 @@ from wdrip.planning.create.safe_defaults import (
     describe_plain_pool_disks,
     list_available,
 )
-from wdrip.planning.etcd.consistency import describe_data_difference
-from wdrip.planning.etcd.space import describe_database_size, is_nearly_full
-from wdrip.planning.events.problems import list_stalls
-from wdrip.planning.facts.corrupt_alarm import describe_corrupt_alarm
+from wdrip.planning.etcd.space import describe_database_size
 from wdrip.planning.facts.maintenance_windows import describe_windows
 from wdrip.planning.masters.certificates import describe_expiry
 from wdrip.planning.pools.outdated import count_outdated
@@ -58,8 +58,9 @@ class Facts:
     observed_at: datetime | None = None
     backups: BackupIndex | None = None
     """None: could not be read."""
-    problems: list[str] = field(default_factory=list)
-    """Messages about what could not be read."""
+    recording: Recording | None = None
+    unreadable: list[str] = field(default_factory=list)
+    """What could not be read, each with the cause and the remedy."""
     query_error: str = ""
     """Why the query of its workflow failed."""
     memory: Memory = field(default_factory=Memory)
@@ -80,10 +81,14 @@ def build_status(
         and not (progress and progress.condition == Reason.NOT_SEEN)
     )
     seen = assess_freshness(record, facts.memory, facts.observed_at, now, observing=observing)
-    problems = _find_problems(facts, management, phase, now)
+    problems = _find_workflow_problems(facts, management, phase)
     activity = _describe_activity(facts, phase)
     if phase is Phase.RUNNING:
-        problems += _find_outages(facts, seen, now)
+        problems += [
+            *_show_verdict(facts, seen, now),
+            *_find_unknown(facts, now),
+            *_check_backups(facts, now),
+        ]
         if facts.query_error and observing:
             activity.append(f"cannot tell whether an operation is running: {facts.query_error}")
     if problems:
@@ -139,19 +144,18 @@ def build_status(
         last_verified_backup=_build_backup(
             next((entry for entry in entries if entry.quality is Quality.VERIFIED), None)
         ),
+        continuous_backup=facts.recording,
         full_drill=facts.full_drills,
         sandboxes=facts.sandboxes,
         offer=_describe_offer(facts.offer),
-        warnings=_list_warnings(facts),
-        notes=[*record.notes, *facts.problems],
+        warnings=[problem.describe() for problem in facts.memory.warnings],
+        notes=[*record.notes, *(() if phase is Phase.RUNNING else facts.unreadable)],
     )
 
 
-def _find_problems(
-    facts: Facts, management: ManagementState | None, phase: Phase, now: datetime
-) -> list[str]:
-    """Return the reasons why the cluster is Unhealthy, other than outages."""
-    record, progress, memory = facts.record, facts.progress, facts.memory
+def _find_workflow_problems(facts: Facts, management: ManagementState | None, phase: Phase) -> list[str]:
+    """Return what is wrong with the workflow, or what it waits for. No pass can know that."""
+    record, progress = facts.record, facts.progress
     problems = list[str]()
     if management is not None and not management.managed:
         problems.append(management.detail)
@@ -159,61 +163,54 @@ def _find_problems(
         problems.append((progress.failure if progress else "") or "it failed; see the notes")
     if progress and progress.condition == Reason.APPROVAL_NEEDED:
         problems.append(f"a recovery waits for approval: wdrip approve -n {record.name}")
-    elif progress and progress.condition in NEEDS_USER:
+    elif progress and (progress.condition in NEEDS_USER or progress.condition == Reason.RECORD_NOT_WRITTEN):
         problems.append(progress.wait_message)
-    if phase is Phase.RUNNING:
-        waits = [action for action in memory.actions_needed if action.reason != Reason.STALLED]
-        problems += [describe_wait(action.message, of_step=False) for action in waits]
-        problems += [f"{stall.message}; {stall.detail}" for stall in list_stalls(memory)]
-    if phase is Phase.RUNNING and record.manifests_failure:
-        problems.append(record.manifests_failure)
-    problems += _find_etcd_problems(memory, record.name)
-    if any(report.ends <= now for report in memory.certificates.values()):
-        problems.append(f"certificates have expired: {describe_expiry(memory.certificates, now, record)}")
-    if phase is Phase.RUNNING and facts.backups is not None:
-        health = evaluate_backup_health(facts.backups, record.config.backup, now, record.created)
-        if not health.ok:
-            problems.append(f"{health.reason}: {health.message}")
-    if facts.full_drills and (drill := facts.full_drills.result) and not drill.ok:
-        problems.append(f"the latest full drill failed; repeat it: wdrip backup verify {record.name} --full")
     return problems
 
 
-def _find_etcd_problems(memory: Memory, cluster: str) -> list[str]:
-    members, problems = memory.last_members, list[str]()
-    if alarm := describe_corrupt_alarm(members, cluster):
-        problems.append(alarm)
-    unhealthy = [member for member in members if member.health is Health.UNHEALTHY]
-    problems += [f"etcd member {member.name or member.id} is not healthy" for member in unhealthy]
-    if any(map(is_nearly_full, members)):
-        problems.append(f"etcd's database is nearly full: {describe_database_size(members)}")
-    if difference := describe_data_difference(members, memory.different_members):
-        problems.append(difference)
-    return problems
+def _show_verdict(facts: Facts, seen: LastSeen, now: datetime) -> list[str]:
+    """Return the problems that the last pass has stored."""
+
+    def describe(problem: Problem) -> str:
+        if problem.reason == Reason.API_UNREACHABLE and seen.stale:
+            return "the API server was down when the cluster was last observed"
+        if problem.reason == Reason.API_UNREACHABLE and seen.api_down_since:
+            return f"the API server has been down for {describe_duration(now - seen.api_down_since)}"
+        is_wait = problem.needs_user and problem.reason != Reason.STALLED
+        return describe_wait(problem.message, of_step=False) if is_wait else problem.describe()
+
+    return [describe(problem) for problem in facts.memory.problems if problem.is_unhealthy]
 
 
-def _find_outages(facts: Facts, seen: LastSeen, now: datetime) -> list[str]:
-    """Return what is down or blocks wdrip, or why that is unknown."""
-    outages = []
-    if seen.api_down_since and not seen.stale:
-        outages.append(f"the API server has been down for {describe_duration(now - seen.api_down_since)}")
-    elif seen.api_down_since:
-        outages.append("the API server was down when the cluster was last observed")
-    outages += [
-        f"the machine of master {master.instance_id} is {master.machine}"
-        for master in _build_masters(facts, seen)
-        if master.machine
-    ]
-    outages += [blocker.message for blocker in facts.memory.obstacles if blocker.serious]
+def _find_unknown(facts: Facts, now: datetime) -> list[str]:
+    """Return why the verdict may be out of date, or could not be read."""
+    unknown = list(facts.unreadable)
     if facts.progress and facts.progress.condition == Reason.NOT_SEEN:
-        outages.append(facts.progress.wait_message)
+        unknown.append(facts.progress.wait_message)
     elif (
         facts.observed_at
         and now - facts.observed_at > STALE_AFTER
         and not _describe_operation(facts.progress)
     ):
-        outages.append(f"the latest stored observation is {describe_duration(now - facts.observed_at)} old")
-    return outages
+        unknown.append(f"the latest stored observation is {describe_duration(now - facts.observed_at)} old")
+    return unknown
+
+
+def _check_backups(facts: Facts, now: datetime) -> list[str]:
+    """Return what the command has just read in the bucket, and the verdict does not have yet.
+
+    The worker checks the backups only every few minutes. A good result here overrules nothing, because the
+    command does not know the schedule, the last attempt or the bucket's permissions.
+    """
+    record, problems = facts.record, list[str]()
+    is_known = any(problem.kind is EventKind.BACKUPS_FAILING for problem in facts.memory.problems)
+    if facts.backups is not None and not is_known:
+        policy = record.config.backup
+        health = evaluate_backup_health(facts.backups, policy, now, record.created, recording=facts.recording)
+        problems += (problem.describe() for problem in health.problems)
+    if facts.full_drills and (drill := facts.full_drills.result) and not drill.ok:
+        problems.append(f"the latest full drill failed; repeat it: wdrip backup verify {record.name} --full")
+    return problems
 
 
 def _describe_activity(facts: Facts, phase: Phase) -> list[str]:
@@ -262,11 +259,6 @@ def _build_change(facts: Facts) -> ChangeProgress | None:
     if change is None and facts.record.change:
         change = ChangeProgress.of(facts.record.change)
     return change if change and change.phase is not ChangePhase.DONE else None
-
-
-def _list_warnings(facts: Facts) -> list[str]:
-    blockers = [blocker.message for blocker in facts.memory.obstacles if not blocker.serious]
-    return list(filter(None, (describe_interruption(facts.record), *blockers)))
 
 
 def _build_rotation(facts: Facts) -> RotationStatus | None:

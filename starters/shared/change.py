@@ -277,7 +277,7 @@ async def _log_rotation(target: _Target) -> None:
     except (RPCError, WdripError) as error:
         log(f"warning: the state of the rotation cannot be read ({error}); see `wdrip status {name}`")
         return
-    for blocker in stored.memory.obstacles if stored else ():
+    for blocker in stored.memory.problems if stored else ():
         if blocker.reason == Reason.CREDENTIALS_OUTDATED:
             log(f"warning: {blocker.message}")
     if interruption := describe_interruption(record):

@@ -50,7 +50,7 @@ def await_advice(stage: WorkloadStage, command: str) -> str:
         loop = stage.loop
         shown = [alert.problem for alert in loop.stalls.alerts.open if alert.announced]
         shown += [loop.decision] if isinstance(loop.decision, Wait) else []
-        messages = (one.message for one in (*shown, *loop.memory.obstacles))
+        messages = (one.message for one in (*shown, *loop.memory.problems))
         return next((message for message in messages if re.search(f"`{command}", message)), "")
 
     stage.loop.turn()

@@ -131,7 +131,7 @@ def test_an_expiring_ca_is_replaced_and_a_paused_worker_catches_up_as_advised(us
         world.nodes[away.node_name].paused = False
         world.changed.notify_all()
     world.hurry(600)
-    until(lambda: away.trust == world.bundle and not user.world.memories[cluster].memory.obstacles)
+    until(lambda: away.trust == world.bundle and not user.world.memories[cluster].memory.problems)
     assert set(world.hosts) == machines
 
 

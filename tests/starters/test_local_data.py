@@ -13,7 +13,9 @@ from tests.world.local_data import DATABASE
 from tests.world.machines import Host
 from wdrip import names
 from wdrip.models.api.conditions import Reason
-from wdrip.models.reconcile.memory import ActionNeeded, Memory
+from wdrip.models.base.event_kind import EventKind
+from wdrip.models.reconcile.memory import Memory
+from wdrip.models.reconcile.problem import Problem
 from wdrip.models.reconcile.stored_memory import StoredMemory
 
 __all__ = ["cluster"]
@@ -138,9 +140,14 @@ def test_scale_names_the_masters_with_data_and_fails_if_one_is_held(
     # The command reads the bucket, in which the simulated scale-down then changes nothing.
     publish(user, cluster)
     record = user.world.index[cluster]
-    hold = ActionNeeded(reason=Reason.MACHINE_HELD, subject=database.id, message=f"{database.id} is held")
+    hold = Problem(
+        kind=EventKind.UNHEALTHY,
+        reason=Reason.MACHINE_HELD,
+        subject=database.id,
+        message=f"{database.id} is held",
+    )
     memory = StoredMemory(
-        cluster_uid=record.uid, version=1, at=record.updated, memory=Memory(actions_needed=(hold,))
+        cluster_uid=record.uid, version=1, at=record.updated, memory=Memory(problems=(hold,))
     )
     user.bucket.put(names.memory_key(cluster), memory.model_dump_json().encode())
 

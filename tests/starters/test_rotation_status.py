@@ -6,6 +6,7 @@ import pytest
 
 from starters.client.status_models import ClusterHealth
 from starters.view.status import format_tree
+from tests.activities.change.planned import Plan
 from tests.starters.statuses import NOW, facts, observed, record, status_of
 from tests.world.cluster import SimulatedCluster
 from wdrip.models.api.conditions import Reason
@@ -17,9 +18,8 @@ from wdrip.models.reconcile.decision import Settled
 from wdrip.models.reconcile.dependents import Dependents, NameList
 from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.events.messages import describe_event
-from wdrip.planning.events.problems import list_problems
 from wdrip.planning.facts.control_plane import ControlPlane
-from wdrip.planning.reconcile.decide import Plan
+from wdrip.planning.reconcile.verdict import list_problems
 from wdrip.planning.rotation.dependents import rotation_blockers, update_dependents
 
 TRUST = Trust(serial=2, issuer=2, other=1)
@@ -91,9 +91,9 @@ def test_workers_that_are_behind_are_named_in_every_phase(world, phase):
     for settled, named in ((None, (off, paused)), (NOW, (off, paused, ready))):
         warnings = rotation_blockers(plane_of(world, rotated(phase, settled)))
         assert all(
-            host.id in one.message and not one.serious for host, one in zip(named, warnings, strict=True)
+            host.id in one.message and not one.is_unhealthy for host, one in zip(named, warnings, strict=True)
         )
-    blind = plane_of(world, rotated(phase), Memory(obstacles=warnings), nodes=None)
+    blind = plane_of(world, rotated(phase), Memory(problems=warnings), nodes=None)
     assert rotation_blockers(blind) == warnings
 
 

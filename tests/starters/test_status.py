@@ -32,10 +32,12 @@ from tests.starters.statuses import (
 )
 from tests.world.world import Fault
 from wdrip import names
+from wdrip.models.base.event_kind import EventKind
 from wdrip.models.cluster.progress import Progress, Step, StepStatus
 from wdrip.models.cluster.record import Phase
 from wdrip.models.reconcile.members import Health
-from wdrip.models.reconcile.memory import Memory, Obstacle
+from wdrip.models.reconcile.memory import Memory
+from wdrip.models.reconcile.problem import Problem
 
 __all__ = ["cluster"]
 
@@ -150,11 +152,13 @@ def test_deleted_add_on_is_shown_and_the_cluster_is_as_healthy_as_before() -> No
 
 
 def test_serious_blocker_is_unhealthy_and_a_minor_one_is_a_warning() -> None:
-    held = Obstacle(reason="NodeTerminating", message="Node n1 is held by example.com/keep", serious=False)
-    refused = Obstacle(reason="StatusRefused", message="webhook \x1b[2Jgate denies it", serious=True)
-    lingering = status_of(facts(memory=observed(obstacles=(held,))))
+    held = Problem(reason="NodeTerminating", message="Node n1 is held by example.com/keep")
+    refused = Problem(
+        reason="StatusRefused", message="webhook \x1b[2Jgate denies it", kind=EventKind.UNHEALTHY
+    )
+    lingering = status_of(facts(memory=observed(problems=(held,))))
     assert (lingering.health, lingering.warnings) == (ClusterHealth.HEALTHY, [held.message])
-    blocked = status_of(facts(memory=observed(obstacles=(held, refused))))
+    blocked = status_of(facts(memory=observed(problems=(held, refused))))
     assert (blocked.health, blocked.reasons) == (ClusterHealth.UNHEALTHY, [refused.message])
     shown = rendered(tree(blocked), 200)
     assert f"warning: {held.message}" in shown

@@ -27,7 +27,7 @@ from wdrip.models.events.alerts import PATIENCE, Alerts
 from wdrip.models.reconcile.decision import Act, Settled, Wait
 from wdrip.models.reconcile.network_check import NetworkCheck
 from wdrip.planning.events.messages import compose, describe_event
-from wdrip.planning.pools.scale import _list_decisions
+from wdrip.planning.pools.scale import plan_pool
 from workflows.cluster.state import RECONCILE
 
 NOW = datetime(2026, 1, 2, tzinfo=UTC)
@@ -86,9 +86,9 @@ def waits(monkeypatch) -> dict[str, Wait]:
     """What the planner decides for a pool, by its name. Other pools are planned as usual."""
     waits = {}
     monkeypatch.setattr(
-        "wdrip.planning.pools.scale._list_decisions",
+        "wdrip.planning.pools.scale.plan_pool",
         lambda plane, pool, *more: (
-            (waits[pool.name],) if pool.name in waits else _list_decisions(plane, pool, *more)
+            (waits[pool.name],) if pool.name in waits else plan_pool(plane, pool, *more)
         ),
     )
     return waits
@@ -141,11 +141,11 @@ def test_a_held_machine_hides_no_other_wait_and_leaves_the_cluster_settled(clust
 
 
 def test_a_held_master_leaves_the_masters_settled(cluster, monkeypatch):
-    monkeypatch.setattr("wdrip.planning.reconcile.decide.plan_masters", lambda *_: held("i-1"))
+    monkeypatch.setattr("wdrip.planning.reconcile.decide.plan_masters", lambda *_: [held("i-1")])
     result = cluster.run_pass()
     assert (result.decision, result.masters_settled) == (Settled(), True)
     assert EventKind.UNHEALTHY not in result.unknown
-    assert cluster.world.statuses[-1].masters.reason_code == Reason.MACHINE_HELD
+    assert cluster.world.statuses[-1].plan.masters.reason_code == Reason.MACHINE_HELD
 
 
 def test_a_machine_stays_held_while_the_cluster_cannot_be_read(cluster, waits):

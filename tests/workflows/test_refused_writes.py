@@ -45,7 +45,7 @@ async def test_refused_status_is_retried_although_the_cluster_is_settled(stage, 
     settled_tries = []
 
     def refuse(_self, task):
-        if task.masters.kind == "settled" and task.backups is not None:
+        if task.plan.masters.kind == "settled" and task.backups is not None:
             settled_tries.append(task)
         raise IncompleteStatusError([FailedWrite(DENIED, find_refusal(DENIED))])
 
@@ -56,4 +56,4 @@ async def test_refused_status_is_retried_although_the_cluster_is_settled(stage, 
         while len(settled_tries) < 3 or (await stage.progress()).settled is None:
             await asyncio.sleep(POLL_SECONDS)
     (stored,) = stage.world.memories.values()
-    assert [blocker.message for blocker in stored.memory.obstacles] == [DENIED]
+    assert [blocker.message for blocker in stored.memory.problems] == [DENIED]

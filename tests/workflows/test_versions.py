@@ -136,10 +136,10 @@ def sockets(versions: Versions, tmp_path: Path) -> Iterator[Path]:
 
 def with_pools_first(code: Path) -> Path:
     """Change a planner in this copy of the code: pools grow before masters."""
-    planner = code / "wdrip/planning/reconcile/decide.py"
+    planner = code / "wdrip/planning/reconcile/findings.py"
     lines = planner.read_text(encoding="utf-8").splitlines(keepends=True)
-    (masters,) = (number for number, line in enumerate(lines) if line.strip() == "master_scaling,")
-    (pools,) = (number for number, line in enumerate(lines) if line.strip().startswith("gate(plan_pools("))
+    (masters,) = (number for number, line in enumerate(lines) if line.strip() == "SCALE_MASTERS = auto()")
+    (pools,) = (number for number, line in enumerate(lines) if line.strip() == "POOLS = auto()")
     lines.insert(masters, lines.pop(pools))
     planner.write_text("".join(lines), encoding="utf-8")
     return code

@@ -10,13 +10,12 @@ from tests.world.cluster import SimulatedCluster
 from tests.world.effects import Effects, attempts_of
 from tests.world.machines import NEWEST, Member
 from tests.world.planes import plane, record
+from tests.world.planners import plan_healing, plan_masters
 from wdrip.models.observation.cluster import ClusterObservation
 from wdrip.models.reconcile.decision import Act, QuorumLost, Settled, Wait, first_of
 from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.symptoms import refresh_memory
-from wdrip.planning.masters.scale import plan_masters
-from wdrip.planning.reconcile.decide import plan_healing
 from workflows.cluster.steps import make_failed_attempts
 
 NOW = datetime(2026, 3, 1, 12, 0, tzinfo=UTC)

@@ -15,10 +15,10 @@ with workflow.unsafe.imports_passed_through():
     from wdrip.models.api.conditions import Reason
     from wdrip.models.base.event_kind import EventKind
     from wdrip.models.cluster.operation import Operation
-    from wdrip.models.events.alerts import Problem
     from wdrip.models.events.event import Event, log_event
     from wdrip.models.events.stream import Published, PublishTask
     from wdrip.models.reconcile.decision import Decision, Wait
+    from wdrip.models.reconcile.problem import Problem
     from wdrip.models.reconcile.step_kind import StepKind
     from wdrip.names import Queue
 from workflows.cluster.state import ClusterState
@@ -108,9 +108,10 @@ class EventPublisher:
             self._stream.confirm_reported(task.events)
         self._observe(result.problems, result.unknown, decision, checked_parts=result.checked_parts)
 
-    def observe_stalls(self, stalls: Sequence[Problem]) -> None:
-        """Record which stalls have begun or ended while a step runs."""
-        self._record(self._stream.alerts.observe_stalls(stalls, workflow.now()))
+    def observe_during_step(self, problems: Sequence[Problem]) -> None:
+        """Record which problems have begun or ended while a step runs. See `Problem.is_watched`."""
+        self._record(self._stream.alerts.observe_during_step(problems, workflow.now()))
+        self._changed = True  # A problem that is not urgent needs the publishing loop's timer.
 
     def observe_failure(self, message: str, reason: Reason) -> Wait:
         """Record a failed pass as a problem, keep the other problems open, and return a wait."""

@@ -1,5 +1,7 @@
 """Periodic checks of a cluster's backups and add-ons, which run between passes."""
 
+from collections.abc import Callable
+from contextlib import suppress
 from datetime import timedelta
 
 from temporalio import workflow
@@ -44,6 +46,22 @@ async def check_backups_during_change(cluster: ManagedCluster) -> None:
     if cluster.record.stage_kind is None or cluster.state.record_unsaved or not _is_backup_check_due(cluster):
         return
     await _check_backups(cluster)
+
+
+async def check_backups_until(cluster: ManagedCluster, has_ended: Callable[[], bool]) -> bool:
+    """Check the backups during a step, which may last a day. Return True as soon as their health changes."""
+    state, started = cluster.state.reconcile, workflow.now()
+    while True:
+        due = (state.backups_seen or started) + _HEALTHY_INTERVAL
+        with suppress(TimeoutError):
+            timeout = max(due - workflow.now(), _UNHEALTHY_INTERVAL)
+            await workflow.wait_condition(has_ended, timeout=timeout, timeout_summary="Check the backups")
+        if has_ended():
+            return False
+        before = state.backups and state.backups.problems
+        await _check_backups(cluster)
+        if (state.backups and state.backups.problems) != before and not has_ended():
+            return True
 
 
 def on_new_backup(cluster: ManagedCluster) -> None:

@@ -21,8 +21,8 @@ with workflow.unsafe.imports_passed_through():
     from wdrip.models.base.refusal import describe_failure as describe_refused
     from wdrip.models.base.refusal import find_refusal
     from wdrip.models.change_state.change import Change, StageKind
-    from wdrip.models.events.alerts import Problem
     from wdrip.models.reconcile.decision import Act, Decision, QuorumLost, Wait
+    from wdrip.models.reconcile.problem import Problem
     from wdrip.models.reconcile.step_kind import StepKind
 from workflows.cluster import changes, health_checks
 from workflows.cluster.managed import ManagedCluster, describe_requester

@@ -25,7 +25,8 @@ from wdrip.models.migrations.state import migrate_state
 from wdrip.models.observation.addon import AddonHealth
 from wdrip.models.reconcile.decision import Act, Wait
 from wdrip.models.reconcile.local_data import Mount
-from wdrip.models.reconcile.memory import ActionNeeded, Attempt, Memory, Outcome, latest_attempts
+from wdrip.models.reconcile.memory import Attempt, Memory, Outcome, latest_attempts
+from wdrip.models.reconcile.problem import Problem
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.models.recovery.plan import Offer
 
@@ -269,7 +270,7 @@ class RunState:
     """The kind of the running step or the reason code of the wait, for `WdripOperation`; empty if idle."""
     scale_failure: str = ""
     """See `PassTask.scale_failure`."""
-    actions_needed: tuple[ActionNeeded, ...] = ()
+    actions_needed: tuple[Problem, ...] = ()
     """What needed a user at the last pass, for the Web UI."""
     validating_create: bool = False
     rejection: ApplicationError | None = None

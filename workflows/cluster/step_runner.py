@@ -3,11 +3,14 @@
 import asyncio
 from collections.abc import Coroutine, Sequence
 from datetime import timedelta
+from functools import partial
 from typing import Any
 
 from temporalio import workflow
 from temporalio.exceptions import FailureError
 from temporalio.workflow import ActivityHandle
+
+from workflows.cluster.health_checks import check_backups_until
 
 with workflow.unsafe.imports_passed_through():
     from activities.reconcile.reconcile import Reconcile
@@ -181,19 +184,22 @@ class StepRunner:
         report = steps.STEP_SPECS[step.step].reports_progress
         if await _ends_within(task, timedelta(seconds=10 if report else 20)):
             return
-        stalled = self._cluster.state.events.alerts.stalled
+        watched = self._cluster.state.events.alerts.watched
         while not task.ended:
-            watch = self._start_watch(step, info, attempts, sizes_failure, stalled)
+            watch = self._start_watch(step, info, attempts, sizes_failure, watched)
             try:
-                await _until_either_ends(task, watch)
+                has_news = await check_backups_until(self._cluster, partial(_has_either_ended, task, watch))
             finally:
                 watch.cancel()
+            if has_news:
+                # The next watch reports the new health of the backups.
+                continue
             if task.ended or watch.cancelled():
                 return
             error = watch.exception()
-            if error is None and (stalls := watch.result().stalls) is not None:
-                self._cluster.events.observe_stalls(stalls)
-                stalled = tuple(stall.subject for stall in stalls)
+            if error is None and (problems := watch.result().problems) is not None:
+                self._cluster.events.observe_during_step(problems)
+                watched = tuple(problem.subject for problem in problems)
                 continue
             if error is None:
                 task.preempt(watch.result().reason)
@@ -211,7 +217,7 @@ class StepRunner:
         info: steps.DecidedStep,
         attempts: tuple[Attempt, ...],
         sizes_failure: str,
-        stalled: tuple[str, ...],
+        watched: tuple[str, ...],
     ) -> ActivityHandle[StepPreemption]:
         state = self._state
         watch = workflow.start_activity_method(
@@ -229,7 +235,7 @@ class StepRunner:
                 pause=self._cluster.record.pause,
                 step=step,
                 report=steps.STEP_SPECS[step.step].reports_progress,
-                stalled=stalled,
+                watched=watched,
             ),
             summary=f"Watch {self._cluster.name} during the step",
             schedule_to_close_timeout=info.deadline + PASS_DEADLINE,
@@ -241,8 +247,8 @@ class StepRunner:
         return watch
 
 
-async def _until_either_ends(task: _StepTask, watch: ActivityHandle[StepPreemption]) -> None:
-    await workflow.wait_condition(lambda: task.ended or watch.done())
+def _has_either_ended(task: _StepTask, watch: ActivityHandle[StepPreemption]) -> bool:
+    return task.ended or watch.done()
 
 
 async def _ends_within(task: _StepTask, duration: timedelta) -> bool:

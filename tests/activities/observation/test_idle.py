@@ -27,6 +27,7 @@ from tests.activities.step_helpers import REPORT as MEMBERS
 from tests.activities.step_helpers import report
 from tests.world.addons import addon_item
 from tests.world.planes import config
+from tests.world.planners import plan_pools
 from wdrip import names
 from wdrip.clients.errors import QuotaExceededError, UnreadableError
 from wdrip.errors import PermanentError, TemporaryError
@@ -42,7 +43,6 @@ from wdrip.planning.facts.topology import is_node_healthy
 from wdrip.planning.healing.outage import plan_control_plane
 from wdrip.planning.masters.status import masters_status
 from wdrip.planning.pools.grow import MAX_LAUNCHES
-from wdrip.planning.pools.scale import plan_pools
 from wdrip.planning.reconcile.decide import decide
 from workflows.cluster.wakeup import IDLE
 

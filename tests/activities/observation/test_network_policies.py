@@ -41,7 +41,7 @@ def test_a_policy_without_effect_is_a_serious_blocker(
     assert find_blockers() == []
     cloud.api.network_policies = ["shop/deny", "shop/web"]
     blockers = find_blockers()
-    assert [blocker.serious for blocker in blockers] == ([True] if remedy else [])
+    assert [blocker.is_unhealthy for blocker in blockers] == ([True] if remedy else [])
     assert all("shop/deny and 1 more" in one.message and remedy in one.message for one in blockers)
 
 
@@ -64,5 +64,5 @@ def test_a_firewall_that_fails_on_one_node_is_a_serious_blocker(cloud, run, reco
 
     assert find_blockers() == []
     cloud.api.network_policies = ["shop/deny"]
-    named = [one.serious and "kube-system network-policy-b" in one.message for one in find_blockers()]
+    named = [one.is_unhealthy and "kube-system network-policy-b" in one.message for one in find_blockers()]
     assert named == ([True] if fails else [])

@@ -9,14 +9,13 @@ from types import SimpleNamespace
 from tests.activities.pools.reconciling import Reconciling
 from tests.activities.scripted import merge, pod_item
 from tests.activities.step_helpers import indexed
+from tests.world.planners import heal_workers, plan_orphaned_node
 from wdrip import names
 from wdrip.models.change.transitions import begin_change
 from wdrip.models.change_state.change import Change, ChangePhase, ChangeStage, StageKind
 from wdrip.models.change_state.template import Template
 from wdrip.models.observation.workload import HOSTNAME, ZONE
 from wdrip.models.reconcile.decision import Settled, first_of
-from wdrip.planning.healing.workers import heal_workers
-from wdrip.planning.masters.leave import plan_orphaned_node
 
 LOCAL = {"local": {"path": "/data"}}
 EDIT = {"kubeletArguments": {"max-pods": "64"}}

@@ -14,6 +14,7 @@ from activities.reconcile.status import StatusTask, write_status
 from activities.store.memory import write_memory
 from activities.tasks import StepTask
 from tests.activities.scripted import ScriptedCloud, node_item, pod_item, pool_item
+from tests.world.planners import plan_pool, plan_pools, settled_plan
 from wdrip import names
 from wdrip.errors import PermanentError
 from wdrip.models.api.node_pool import NodePoolStatus
@@ -21,7 +22,7 @@ from wdrip.models.change_state.change import RolloutStatus
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import Observed
 from wdrip.models.observation.workload import SAFE_TO_EVICT
-from wdrip.models.reconcile.decision import Act, Decision, Settled
+from wdrip.models.reconcile.decision import Act, Decision
 from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.models.reconcile.stored_memory import StoredMemory
@@ -32,7 +33,6 @@ from wdrip.planning.healing.workers import record_held
 from wdrip.planning.pools.autoscaler.plan import plan_autoscaling, record_scaling
 from wdrip.planning.pools.baseline import record_baselines
 from wdrip.planning.pools.rollout import pools_rollout
-from wdrip.planning.pools.scale import plan_pool, plan_pools
 from wdrip.planning.pools.status import pool_status
 
 DENIED = 'admission webhook "guard.example.com" denied the request: not on Fridays'
@@ -124,7 +124,7 @@ class Reconciling:
     def write_status(self):
         plane, pools, _ = self._observe()
         observed = Observed(observation=plane.observation, pools=pools)
-        task = StatusTask(record=self.record, observed=observed, memory=self.memory, masters=Settled())
+        task = StatusTask(record=self.record, observed=observed, memory=self.memory, plan=settled_plan())
         self._environment().run(partial(write_status, self.cloud.clients(), task))
 
     def conditions(self, name="p"):

@@ -13,13 +13,13 @@ from tests.activities.conftest import Run
 from tests.activities.pools.conftest import AddWorker
 from tests.activities.scripted import ScriptedCloud, pod_item, pool_item
 from tests.activities.step_helpers import REPORT, tags
+from tests.world.planners import settled_plan
 from wdrip import names
 from wdrip.clients.ecs_catalogue import InstanceType
 from wdrip.models.api.resources import POOL_FINALIZER
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import Observed
 from wdrip.models.observation.workload import ScalingDecision
-from wdrip.models.reconcile.decision import Settled
 from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.facts.symptoms import refresh_memory
 from wdrip.planning.pools.autoscaler.plan import plan_autoscaling
@@ -198,7 +198,7 @@ def test_unplaceable_pod_is_reported_on_the_pool_and_on_the_pod(
     add_pending_pod(cloud, "db", 'persistentvolumeclaim "dta" not found')
     observed = observe_once(cloud, run, record)
     scaling = plan_autoscaling(observed, Memory(), record.config)
-    task = StatusTask(record=record, observed=observed, memory=Memory(), masters=Settled(), scaling=scaling)
+    task = StatusTask(record=record, observed=observed, memory=Memory(), plan=settled_plan(scaling=scaling))
     run(partial(write_status, cloud.clients(), task))
     (condition,) = [
         condition
@@ -218,7 +218,7 @@ def test_nodes_get_missing_topology_labels(
     labels = cloud.api.node_items[autoscaled]["metadata"].setdefault("labels", {})
     labels["topology.kubernetes.io/region"] = "as it is"
     task = StatusTask(
-        record=record, observed=observe_once(cloud, run, record), memory=Memory(), masters=Settled()
+        record=record, observed=observe_once(cloud, run, record), memory=Memory(), plan=settled_plan()
     )
     run(partial(write_status, cloud.clients(), task))
     assert labels == {
@@ -235,7 +235,7 @@ def test_pool_status_reports_an_unreachable_bucket(
     observed = observe_once(cloud, run, record)
     unreachable = observed.observation.model_copy(update={"bucket_reachable": False})
     observed = observed.model_copy(update={"observation": unreachable})
-    task = StatusTask(record=record, observed=observed, memory=Memory(), masters=Settled())
+    task = StatusTask(record=record, observed=observed, memory=Memory(), plan=settled_plan())
     run(partial(write_status, cloud.clients(), task))
     status = cloud.api.pools["p"]["status"]
     assert (status["phase"], status["conditions"][0]["reason"]) == ("Waiting", "BucketSilent")

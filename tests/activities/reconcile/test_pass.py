@@ -101,7 +101,7 @@ def test_pass_observes_decides_and_writes_the_status(
     assert found.looked.api is Health.HEALTHY
     assert found.looked.quorum
     assert (found.looked.replicas, found.masters_settled, found.reported) == (1, True, True)
-    assert world.statuses[-1].masters == Settled()
+    assert world.statuses[-1].plan.masters == Settled()
     world.cluster.scale(3)
     found = run_pass(access, record)
     assert isinstance(found.decision, Act)

@@ -39,7 +39,7 @@ def one_pass(cloud, run, record):
 
     def one_pass():
         found = run(partial(reconcile, access, PassTask(cluster=record.key, unreported=done)))
-        return found, access.memory(record.key).memory.obstacles
+        return found, access.memory(record.key).memory.problems
 
     return one_pass
 
@@ -56,7 +56,7 @@ def test_refused_write_is_reported_until_it_succeeds_and_stops_no_other(cloud, o
     found, (blocker,) = one_pass()
 
     assert (found.reported, found.write_failed) == (False, True)
-    assert (blocker.message, blocker.serious) == (str(error), True)
+    assert (blocker.message, blocker.is_unhealthy) == (str(error), True)
     others = {"set_finalizers": "finalizers", "add_event": "event", "set_status": "status"}
     del others[write]
     assert {change[0] for change in cloud.api.changes} == set(others.values())
@@ -114,7 +114,7 @@ def test_failed_read_and_terminating_node_are_reported(cloud, one_pass):
 
     _, (read, terminating) = one_pass()
 
-    assert read.serious
+    assert read.is_unhealthy
     assert "Events: junk in etcd" in read.message
     assert "example.com/hold" in terminating.message
     assert "kubectl patch node 192.168.0.9.i-gone" in terminating.message
@@ -137,5 +137,5 @@ def test_refused_master_set_does_not_stop_the_pools_from_being_recreated():
 def test_unhealthy_add_ons_after_a_recovery_are_a_blocker(cloud, run, record, reason, serious):
     access, left = CloudAccess(cloud.clients()), AddonHealth(ok=False, reason=reason, message="left")
     run(partial(reconcile, access, PassTask(cluster=record.key, addons=left)))
-    (blocker,) = access.memory(record.key).memory.obstacles
-    assert (blocker.message, blocker.serious) == ("left", serious)
+    (blocker,) = access.memory(record.key).memory.problems
+    assert (blocker.message, blocker.is_unhealthy) == ("left", serious)

@@ -11,11 +11,12 @@ from tests.activities.conftest import Run
 from tests.activities.observation.observed_cluster import cloud, observe_once, record  # noqa: F401 - fixtures
 from tests.activities.scripted import ScriptedCloud, budget_item, node_item, pod_item
 from tests.activities.step_helpers import tags
+from tests.world.planners import settled_plan
 from wdrip import names
 from wdrip.models.api.resources import POOL_FINALIZER
 from wdrip.models.backup.health import BackupHealth
 from wdrip.models.cluster.record import ClusterRecord
-from wdrip.models.reconcile.decision import Settled, Wait
+from wdrip.models.reconcile.decision import Wait
 from wdrip.models.reconcile.memory import MASTERS, Attempt, Memory, Outcome, pool_group
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.create.addons import report_healthy, report_unhealthy
@@ -37,7 +38,9 @@ def test_status_is_written_once_and_the_finalizer_is_added(
         outcome=Outcome.FAILED,
         detail="too slow",
     )
-    task = StatusTask(record=record, observed=seen, memory=Memory(), masters=hold, done=(done,))
+    task = StatusTask(
+        record=record, observed=seen, memory=Memory(), plan=settled_plan(masters=hold), done=(done,)
+    )
     for _ in range(2):
         run(partial(write_status, cloud.clients(), task))
     kinds = [change[0] for change in cloud.api.changes]
@@ -60,7 +63,7 @@ def test_unparsable_condition_does_not_fail_the_pass(
 ) -> None:
     """By a newer version, or by another writer: the CRD does not even require a reason."""
     seen = observe_once(cloud, run, record)
-    task = StatusTask(record=record, observed=seen, memory=Memory(), masters=Settled())
+    task = StatusTask(record=record, observed=seen, memory=Memory(), plan=settled_plan())
     written = {"type": "Other", "status": "True", "reason": "Because", **change}
     assert cloud.api.masters is not None
     for item in (cloud.api.masters, cloud.api.pools["p"]):
@@ -85,7 +88,7 @@ def test_events_carry_the_uid_that_kubectl_describe_needs(
         )
         for group in (MASTERS, pool_group("p"), pool_group("gone"))
     )
-    task = StatusTask(record=record, observed=seen, memory=Memory(), masters=Settled(), done=attempts)
+    task = StatusTask(record=record, observed=seen, memory=Memory(), plan=settled_plan(), done=attempts)
     run(partial(write_status, cloud.clients(), task))
     assert [(item["kind"], item["name"], item.get("uid")) for item in cloud.api.involved] == [
         ("MasterSet", "masterset", "uid-masters"),
@@ -97,7 +100,7 @@ def test_events_carry_the_uid_that_kubectl_describe_needs(
 def test_status_reports_the_backup_health(cloud: ScriptedCloud, run: Run, record: ClusterRecord) -> None:
     seen = observe_once(cloud, run, record)
     health = BackupHealth(ok=False, reason="BackupTooOld", message="7 missed")
-    task = StatusTask(record=record, observed=seen, memory=Memory(), masters=Settled(), backups=health)
+    task = StatusTask(record=record, observed=seen, memory=Memory(), plan=settled_plan(), backups=health)
     run(partial(write_status, cloud.clients(), task))
     assert cloud.api.masters is not None
     found = next(
@@ -112,7 +115,7 @@ def test_status_names_the_add_ons_that_a_recovery_left_unhealthy(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord
 ) -> None:
     seen = observe_once(cloud, run, record)
-    task = StatusTask(record=record, observed=seen, memory=Memory(), masters=Settled())
+    task = StatusTask(record=record, observed=seen, memory=Memory(), plan=settled_plan())
     for health, status in (
         (report_unhealthy(["DaemonSet kube-proxy: does not exist"]), "False"),
         (report_healthy(), "True"),
@@ -128,7 +131,7 @@ def test_status_has_no_add_on_condition_without_a_recovery(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord
 ) -> None:
     task = StatusTask(
-        record=record, observed=observe_once(cloud, run, record), memory=Memory(), masters=Settled()
+        record=record, observed=observe_once(cloud, run, record), memory=Memory(), plan=settled_plan()
     )
     run(partial(write_status, cloud.clients(), task))
     assert cloud.api.masters is not None
@@ -146,7 +149,7 @@ def test_blocking_budget_is_reported_during_a_drain(
     cloud.api.pods = [pod_item("web", node, app="web")]
     cloud.api.budgets = [budget_item("stays", 0, app="web")]
     seen = observe_once(cloud, run, record)
-    task = StatusTask(record=record, observed=seen, memory=Memory(), masters=Settled())
+    task = StatusTask(record=record, observed=seen, memory=Memory(), plan=settled_plan())
     run(partial(write_status, cloud.clients(), task))
     assert cloud.api.pools["p"]["status"]["blockingBudget"] == ""
     run(partial(write_status, cloud.clients(), replace(task, draining=("i-w",))))
@@ -160,7 +163,7 @@ def test_terminating_pool_does_not_get_the_finalizer_again(
 ) -> None:
     cloud.api.pools["p"]["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
     seen = observe_once(cloud, run, record)
-    task = StatusTask(record=record, observed=seen, memory=Memory(), masters=Settled())
+    task = StatusTask(record=record, observed=seen, memory=Memory(), plan=settled_plan())
     run(partial(write_status, cloud.clients(), task))
     assert "finalizers" not in [change[0] for change in cloud.api.changes]
     assert cloud.api.pools["p"]["status"]["phase"] == "Deleting"

@@ -10,10 +10,10 @@ from hack.conditions_reference import meanings, reference
 from wdrip.models.api.condition_reasons import CLUSTER_REASONS, MASTER_SET_CONDITIONS, NODE_POOL_CONDITIONS
 from wdrip.models.api.conditions import Condition, ConditionType, Reason
 from wdrip.models.api.node_pool import PoolPhase
-from wdrip.models.reconcile.memory import Obstacle
+from wdrip.models.reconcile.problem import Problem
 
 ROOT = Path(__file__).parents[3]
-MODELS_WITH_REASONS = ("Wait", "Condition", "Obstacle", "BackupHealth", "AddonHealth")
+MODELS_WITH_REASONS = ("Wait", "Condition", "Problem", "BackupHealth", "AddonHealth")
 CONSTRUCTS_ONE = re.compile(rf"(?<![\w.])(?<!class )({'|'.join(MODELS_WITH_REASONS)})\(")
 OTHER_WORDS = {
     *("True", "False", "Unknown"),
@@ -78,7 +78,7 @@ def test_every_pool_phase_is_a_reason_of_ready():
 
 
 def test_reason_of_another_version_is_read():
-    assert Obstacle.model_validate({"reason": "Future", "message": "m"}).reason == "Future"
+    assert Problem.model_validate({"reason": "Future", "message": "m"}).reason == "Future"
     assert Condition.model_validate({"type": "New", "status": "True", "reason": "Future"}).reason == "Future"
 
 

@@ -404,6 +404,7 @@ class Stage:
 
     def _after_change(self) -> None:
         self.loop.judge.look()
+        self.loop.verdicts.look()
 
     def play(self, events: Iterable[Event]) -> None:
         """Let the events happen, then wait until the cluster is what was asked. Raises RuleBroken."""

@@ -19,6 +19,7 @@ from starters.client.health import Facts
 from tests.world.adversarial.rules import Judge
 from tests.world.adversarial.sources import HostileBucket, HostileCluster, Source, Word
 from tests.world.adversarial.stalls import StallJudge
+from tests.world.adversarial.verdicts import VerdictJudge
 from tests.world.effects import Effects, attempts_of
 from wdrip import names
 from wdrip.clients.errors import UnreadableError
@@ -28,12 +29,12 @@ from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.base.event_kind import EventKind
 from wdrip.models.cluster.progress import Progress
 from wdrip.models.cluster.record import ClusterRecord, Phase
-from wdrip.models.events.alerts import Problem
 from wdrip.models.observation.cluster import Observed
 from wdrip.models.reconcile.decision import Act, Decision, QuorumLost, Wait
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Attempt, Memory
 from wdrip.models.reconcile.pause import Pause
+from wdrip.models.reconcile.problem import Problem
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.models.reconcile.stored_memory import StoredMemory
 from wdrip.planning.facts.control_plane import ControlPlane
@@ -74,6 +75,7 @@ class HostileAccess(CloudAccess):
     def __init__(self, cluster: HostileCluster, bucket: HostileBucket) -> None:
         super().__init__(cast(Clients, SimpleNamespace(bucket=lambda _provider: bucket)))
         self._cluster = cluster
+        self.written: StatusTask | None = None
 
     def credentials(self, _record: ClusterRecord) -> str:
         """See `Access`."""
@@ -97,6 +99,7 @@ class HostileAccess(CloudAccess):
         """See `Access`."""
         if not self._cluster.serves():
             raise TemporaryError("the API server does not answer")
+        self.written = task
 
 
 class Loop:
@@ -108,6 +111,7 @@ class Loop:
         self.bucket = HostileBucket(cluster)
         self.judge = Judge(cluster)
         self.stalls = StallJudge(lambda: self.judge)
+        self.verdicts = VerdictJudge(lambda: self.judge, lambda: self.stalls.is_disturbed(""))
         self.state = ReconcileState()
         self.mishaps: list[Mishap] = []
         self.decision: Decision | None = None
@@ -148,6 +152,7 @@ class Loop:
             found.problems, found.unknown, self._cluster.now(), checked_parts=found.checked_parts
         )
         self._shown = decision if isinstance(decision, Wait) else None
+        self.verdicts.check(found, stalls.alerts, getattr(self._access, "written", None), self.read_facts)
         # These steps end a stage at once, and with it the declared state that the masters were short of.
         if not (isinstance(decision, Act) and decision.step in (StepKind.FINISH_STAGE, StepKind.STOP_CHANGE)):
             stalls.check(self.read_facts)
@@ -308,12 +313,12 @@ class Loop:
             while True:
                 found = watch(
                     self._access,
-                    task.model_copy(update={"stalled": alerts.stalled, "pause": self.pause}),
+                    task.model_copy(update={"watched": alerts.watched, "pause": self.pause}),
                     wait,
                 )
-                if found.stalls is None:
+                if found.problems is None:
                     return True
-                self.stalls.events += alerts.observe_stalls(found.stalls, self._cluster.now())
+                self.stalls.events += alerts.observe_during_step(found.problems, self._cluster.now())
         except _StepOverError:
             return False
 

@@ -196,7 +196,7 @@ class RotationWorld(ChangeWorld):
             return "the published CAs"
         is_waiting = rotation and rotation.phase is RotationPhase.WAITING
         return (
-            "a stall during the wait for the user" if is_waiting and self.loop.stalls.alerts.stalled else ""
+            "a stall during the wait for the user" if is_waiting and self.loop.stalls.alerts.watched else ""
         )
 
 

@@ -33,8 +33,8 @@ from tests.world.adversarial.rules import RuleBroken
 from tests.world.adversarial.stalls import DETECTION, STALLED_AFTER
 from tests.world.adversarial.workloads.history import EditsPool, WorkloadStage
 from tests.world.machines import ZONES
+from wdrip.models.reconcile.decision import first_of
 from wdrip.models.reconcile.step_kind import StepKind
-from wdrip.planning.healing.workers import heal_workers
 
 pytestmark = pytest.mark.long
 
@@ -53,7 +53,10 @@ def list_stalls(stage, *events):
 
 
 def test_the_judge_objects_if_the_wait_for_a_paused_node_hides_a_stall(monkeypatch):
-    monkeypatch.setattr("wdrip.planning.reconcile.gaps.heal_pool", lambda plane, _pool: heal_workers(plane))
+    monkeypatch.setattr(
+        "wdrip.planning.reconcile.gaps._Pool._decide",
+        lambda pool: first_of(one.planned for one in pool.plan.about(f"nodepool/{POOL}")),
+    )
     with WorkloadStage(1, 1) as stage:
         pause(stage, stage.cluster.workers(POOL)[0])
         stage.cluster.sold_out.update(ZONES)

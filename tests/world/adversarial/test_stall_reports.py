@@ -81,8 +81,8 @@ def test_relaxing_the_budget_that_a_stall_names_ends_the_stall():
     with WorkloadStage(1, 2, workloads=(Workload("web", POOL, 2, max_unavailable=0),)) as stage:
         stage.happen([Workers(0, 1)])
         stage.run(70 * MINUTE)
-        shortfall = stage.loop.read_facts().memory.shortfalls["nodepool/a"]
-        assert "relax the PodDisruptionBudget default/web" in shortfall.remedy
+        (stall,) = (one for one in stage.loop.read_facts().memory.problems if one.subject == "nodepool/a")
+        assert "relax the PodDisruptionBudget default/web" in stall.detail
         stage.cluster.deploy(Workload("web", POOL, 2, max_unavailable=1))
         stage.run(60 * MINUTE, until=lambda: exit_code(stage) == 0)
         assert len(stage.sound(POOL)) == 1

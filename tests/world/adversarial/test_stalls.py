@@ -77,7 +77,7 @@ def test_masters_that_cannot_be_launched_need_a_user() -> None:
 
 def test_a_reason_that_no_list_has_becomes_a_stall(monkeypatch) -> None:
     stage, wait = Stage(1, 1), Wait(message="the moon is not full", reason_code="OfANewerVersion")
-    monkeypatch.setattr("wdrip.planning.pools.scale._list_decisions", lambda *_: (wait,))
+    monkeypatch.setattr("wdrip.planning.pools.scale.plan_pool", lambda *_: (wait,))
     stage.loop.stalls.is_disturbed = lambda _group: True
     run(stage, 32)
     assert exit_code(stage) == 1
@@ -163,7 +163,7 @@ def test_work_that_waits_for_a_maintenance_window_is_no_stall(monkeypatch) -> No
     )
     stage = WithWindow(1, 1)
     run(stage, 120)
-    assert "OutsideWindow" in [blocker.reason for blocker in stage.loop.read_facts().memory.obstacles]
+    assert "OutsideWindow" in [blocker.reason for blocker in stage.loop.read_facts().memory.problems]
     assert (exit_code(stage), notifications(stage)) == (0, [])
 
 
@@ -421,7 +421,7 @@ def test_the_loss_of_a_machine_does_not_end_the_stall_of_a_refused_pool() -> Non
 
 def test_the_judge_objects_to_a_false_stall_of_a_complete_pool(monkeypatch) -> None:
     stage = Stage(1, 1)
-    monkeypatch.setattr("wdrip.planning.pools.scale._list_decisions", lambda *_: (Wait(message="in vain"),))
+    monkeypatch.setattr("wdrip.planning.pools.scale.plan_pool", lambda *_: (Wait(message="in vain"),))
     with pytest.raises(RuleBroken, match="a false stall"):
         run(stage, 32)
 
@@ -437,7 +437,7 @@ def test_the_judge_objects_to_a_false_stall_of_a_pool_that_grows(monkeypatch) ->
 
 
 def test_the_judge_objects_to_a_silent_stall_of_an_autoscaled_pool(monkeypatch) -> None:
-    monkeypatch.setattr("wdrip.planning.events.problems.list_stalls", lambda _memory: ())
+    monkeypatch.setattr("wdrip.planning.reconcile.stalls.STALLED_AFTER", timedelta(days=1))
     with SharedStage(1, 0, manifest=autoscaled(0, 0)) as stage:
         stage.cluster.sold_out.update(ZONES)
         stage.cluster.in_stock = False
@@ -447,7 +447,7 @@ def test_the_judge_objects_to_a_silent_stall_of_an_autoscaled_pool(monkeypatch) 
 
 
 def test_the_judge_objects_to_silence_about_a_pod_that_lacks_its_zone(monkeypatch) -> None:
-    monkeypatch.setattr("wdrip.planning.events.problems.list_stalls", lambda _memory: ())
+    monkeypatch.setattr("wdrip.planning.reconcile.stalls.STALLED_AFTER", timedelta(days=1))
     with BillingStage(1, 1, workloads=(DATABASE,), spot={}) as stage:
         strand_a_pod(stage)
         with pytest.raises(RuleBroken, match="a silent stall"):
@@ -457,12 +457,12 @@ def test_the_judge_objects_to_silence_about_a_pod_that_lacks_its_zone(monkeypatc
 @pytest.mark.parametrize(
     ("silenced", "rule"),
     [
-        ("wdrip.planning.events.problems.list_stalls", "no notification"),
-        ("starters.client.health.list_stalls", "exits with 3"),
+        ("activities.reconcile.reconcile.list_notifications", "no notification"),
+        ("starters.client.health._show_verdict", "exits with 3"),
     ],
 )
 def test_the_judge_objects_to_a_silent_stall(monkeypatch, silenced, rule) -> None:
-    monkeypatch.setattr(silenced, lambda _memory: ())
+    monkeypatch.setattr(silenced, lambda *_: ())
     with pytest.raises(RuleBroken, match=rule):
         Stage(1, 0).play((NoStock(0, 3600), Workers(0, 3)))
 
@@ -485,4 +485,4 @@ def test_a_worker_that_is_ready_between_its_reboots_makes_no_progress():
     stage = Stage(1, 2)
     stage.happen([Hangs(5, 1), Loops(400, 1, 35), ZoneDown(0, 1, 250)])
     assert exit_code(stage) == 1
-    assert f"nodepool/{POOL}" in stage.loop.stalls.alerts.stalled
+    assert f"nodepool/{POOL}" in stage.loop.stalls.alerts.watched

@@ -23,6 +23,9 @@ class ConditionType(StrEnum):
     """True: the machines match the spec and are healthy. False: wdrip is working or waiting."""
 
     # MasterSet
+    HEALTHY = "Healthy"
+    """The verdict of `wdrip status` on the whole cluster. False: the reason and the message are those of its
+    worst problem."""
     ACCEPTED = "Accepted"
     """True: `spec.replicas` is valid, though perhaps not recommended. False: it is invalid."""
     BACKED_UP = "BackedUp"
@@ -89,7 +92,7 @@ class ConditionType(StrEnum):
 
 
 class Reason(StrEnum):
-    """The `reason` of a condition or a blocker (`Obstacle`), or the `reason_code` of a `Wait`."""
+    """The `reason` of a condition or a `Problem`, or the `reason_code` of a `Wait`."""
 
     # Phases: `Ready` has the phase as its reason unless wdrip is waiting.
     READY = "Ready"
@@ -323,6 +326,16 @@ class Reason(StrEnum):
     """Typically a GitOps tool resets the field. Remove `desiredCapacity` from the manifest."""
 
     # The cluster as a whole
+    NO_PROBLEM = "NoProblem"
+    """Nothing makes the cluster unhealthy."""
+    NO_POD_NETWORK = "NoPodNetwork"
+    """A Node is not Ready because it lacks your own pod network. wdrip does not heal such a Node."""
+    MANIFESTS_NOT_APPLIED = "ManifestsNotApplied"
+    """The API server has rejected objects of `addons.manifests`. The message names them."""
+    CERTIFICATES_EXPIRED = "CertificatesExpired"
+    """A certificate of a master has expired. wdrip renews it before any other work."""
+    RENEWAL_OVERDUE = "RenewalOverdue"
+    """A certificate of a master should have been renewed ten days ago."""
     API_UNREACHABLE = "ApiUnreachable"
     """The API server does not respond, or does not list its Nodes or NodePools."""
     API_UNKNOWN = "ApiUnknown"

@@ -4,7 +4,10 @@ from enum import StrEnum
 
 from pydantic import AwareDatetime, BaseModel, ConfigDict
 
+from wdrip.models.api.conditions import Reason
+from wdrip.models.base.event_kind import EventKind
 from wdrip.models.base.text import Text
+from wdrip.models.reconcile.problem import Problem
 
 
 class BackupDue(StrEnum):
@@ -35,3 +38,12 @@ class BackupHealth(BaseModel):
     """False if the schedule must be rewritten: the policy changed, or an earlier version wrote it."""
     due: BackupDue | None = None
     """Set if a backup must not wait for the schedule."""
+
+    @property
+    def problems(self) -> tuple[Problem, ...]:
+        """Its part of the cluster's verdict."""
+        if self.ok:
+            return ()
+        is_urgent = self.reason in (Reason.BACKUP_BAD, Reason.BACKUPS_PUBLIC)
+        kind = EventKind.BACKUPS_FAILING
+        return (Problem(kind=kind, reason=self.reason, message=self.message, urgent=is_urgent),)

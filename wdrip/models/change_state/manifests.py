@@ -5,6 +5,12 @@ from pydantic import Field
 from wdrip.models.base.stored import Stored
 from wdrip.models.base.text import Text
 
+NOT_APPLIED = "addons.manifests is not fully applied"
+
+
+def advise_on_rejection(cluster: str) -> str:
+    return f"correct the files, and run `wdrip apply {cluster} --config FILE`"
+
 
 class ManifestsState(Stored):
     """The record's part."""
@@ -16,8 +22,7 @@ class ManifestsState(Stored):
 
     def describe_failure(self, cluster: str) -> str:
         """Return the failure with its remedy; empty if there is none."""
-        remedy = f"correct the files, and run `wdrip apply {cluster} --config FILE`"
-        return self.failure and f"addons.manifests is not fully applied: {self.failure}; {remedy}"
+        return self.failure and f"{NOT_APPLIED}: {self.failure}; {advise_on_rejection(cluster)}"
 
 
 class Inventory(Stored):

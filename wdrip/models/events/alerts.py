@@ -7,9 +7,8 @@ from pydantic import AwareDatetime, BaseModel, ConfigDict, Field
 
 from wdrip.models.api.conditions import Reason
 from wdrip.models.base.event_kind import EventKind
-from wdrip.models.base.text import Text
-from wdrip.models.base.workflow_state import Compact
 from wdrip.models.events.event import Event
+from wdrip.models.reconcile.problem import Problem
 
 PATIENCE = timedelta(minutes=5)
 """A problem that is not urgent is announced once it has lasted this long. Healing fixes most sooner."""
@@ -44,20 +43,6 @@ def rate_severity(reason: str) -> int:
     return 1 if reason in _DEGRADED else 0
 
 
-class Problem(Compact):
-    """Something that is wrong with a cluster now. For the fields, see `Event`."""
-
-    kind: EventKind
-    reason: str
-    message: Text
-    subject: Text = ""
-    """A cluster has one problem of each kind and subject."""
-    detail: Text = ""
-    until: AwareDatetime | None = None
-    urgent: bool = False
-    """True to announce the problem at once, and again whenever its reason changes."""
-
-
 class Alert(BaseModel):
     """A problem that has been observed and is not resolved yet."""
 
@@ -89,7 +74,7 @@ class Alert(BaseModel):
         self.severity, self.worse_since = rate_severity(self.problem.reason), None
 
     def to_event(self, now: datetime, **changes: object) -> Event:
-        fields = self.problem.model_dump(exclude={"urgent"})
+        fields = self.problem.model_dump(exclude={"urgent", "denied"})
         return Event.model_validate({**fields, "at": now, "since": self.since, **changes})
 
 
@@ -105,9 +90,9 @@ class Alerts(BaseModel):
         return any(alert.problem.kind is EventKind.APPROVAL_NEEDED for alert in self.open)
 
     @property
-    def stalled(self) -> tuple[str, ...]:
-        """The subjects of the open stalls."""
-        return tuple(alert.problem.subject for alert in self.open if alert.problem.reason == Reason.STALLED)
+    def watched(self) -> tuple[str, ...]:
+        """The subjects of the open problems that may also end during a step. See `Problem.is_watched`."""
+        return tuple(alert.problem.subject for alert in self.open if alert.problem.is_watched)
 
     def observe(
         self,
@@ -154,11 +139,11 @@ class Alerts(BaseModel):
         self.open = ordered[:MAX_ALERTS]
         return [*events, *self._announce(now, grace=timedelta())]
 
-    def observe_stalls(self, stalls: Sequence[Problem], now: datetime) -> list[Event]:
-        """Like `observe`, but only for stalls, which also begin and end while a long step runs."""
-        own = Alerts(open=[alert for alert in self.open if alert.problem.reason == Reason.STALLED])
-        others = [alert for alert in self.open if alert.problem.reason != Reason.STALLED]
-        events = own.observe(stalls, (), now)
+    def observe_during_step(self, problems: Sequence[Problem], now: datetime) -> list[Event]:
+        """Like `observe`, but only for the problems that also begin and end while a long step runs."""
+        own = Alerts(open=[alert for alert in self.open if alert.problem.is_watched])
+        others = [alert for alert in self.open if not alert.problem.is_watched]
+        events = own.observe(problems, (), now)
         self.open = [*others, *own.open]
         return events
 

@@ -141,6 +141,9 @@ class NodeState(WorkflowState):
     """Its Ready condition: True, False, or Unknown because its kubelet does not report."""
     not_ready: Text = ""
     """The message of its Ready condition while it is not Ready."""
+    lacks_network: bool = False
+    """True if it is not Ready only for lack of the user's own pod network. No repair of the machine helps,
+    so `ready` says that it is healthy. It runs no pods, and users are told."""
     ready_changed: AwareDatetime | None = None
     """When its Ready condition last changed; not always read while the Node is healthy."""
     unschedulable: bool = False

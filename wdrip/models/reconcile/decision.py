@@ -1,6 +1,6 @@
 """The outcomes of a decision: act, wait, settled, or quorum lost."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from typing import Annotated, Literal
 
 from pydantic import AwareDatetime, BaseModel, ConfigDict, Field
@@ -138,10 +138,6 @@ class QuorumLost(_Model):
 
 
 Decision = Annotated[Act | Wait | Settled | QuorumLost, Field(discriminator="kind")]
-
-
-Gate = Callable[[Decision], Decision]
-"""Replaces a step by a wait if it may not run now. Applied to each step before one is chosen."""
 
 
 def first_of(decisions: Iterable[Act | Wait | Settled | QuorumLost]) -> Act | Wait | Settled | QuorumLost:

@@ -19,6 +19,7 @@ from wdrip.models.reconcile.members import EtcdMember
 from wdrip.models.reconcile.network_check import NetworkCheck
 from wdrip.models.reconcile.pause import Pause
 from wdrip.models.reconcile.pool_facts import AcceptedSpec, Baseline, SpotVolumes
+from wdrip.models.reconcile.problem import Problem
 from wdrip.models.reconcile.shortfall import Shortfall
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.models.reconcile.survey import Survey
@@ -262,26 +263,6 @@ class Repeat(WorkflowState):
     """When a pass first saw that the latest run had ended."""
 
 
-class Obstacle(WorkflowState):
-    """A blocker: a problem in the cluster that blocks wdrip although the API server is healthy."""
-
-    reason: str
-    """A `Reason`, of this or another version."""
-    message: Text
-    serious: bool = False
-    """True if it makes the cluster unhealthy; otherwise `wdrip status` shows it as a note."""
-    denied: bool = False
-    """True if a webhook or policy denied the write outright, so that a retry cannot hang."""
-
-
-class ActionNeeded(WorkflowState):
-    """A wait whose reason is in `NEEDS_USER`. For the fields, see `Wait`."""
-
-    reason: str
-    message: Text
-    subject: Text = ""
-
-
 class Memory(WorkflowState):
     """What is known beyond one observation. `refresh_memory` updates it before each decision."""
 
@@ -319,14 +300,12 @@ class Memory(WorkflowState):
     """By instance id: those of the last observation, and for a day those that are gone."""
     repeats: dict[str, Repeat] = Field(default_factory=dict)
     """By digest of `Act.key`; see `wdrip/planning/gates/backoff.py`."""
-    obstacles: tuple[Obstacle, ...] = ()
-    """The blockers that the last pass found, for `wdrip status`."""
+    problems: tuple[Problem, ...] = ()
+    """The verdict of the last pass, the worst first. See `wdrip/planning/reconcile/verdict.py`."""
     pools: dict[str, PoolMemory] | None = None
     """By name of the pool; None: not read yet."""
     unelected: tuple[str, ...] = ()
     """The components (kube-controller-manager, kube-scheduler) that a user runs without leader election."""
-    actions_needed: tuple[ActionNeeded, ...] = ()
-    """What needed a user at the last pass, for `wdrip status` and the metrics."""
     reported: str = ""
     """Digest of the last status."""
     pause: Pause | None = None
@@ -381,6 +360,19 @@ class Memory(WorkflowState):
         """Return `moment`, or the end of the cluster's or the machine's pause if that is later."""
         cluster_resumed = self.resumed.get("", moment)
         return max(moment, cluster_resumed, self.resumed.get(instance_id, moment))
+
+    @property
+    def is_healthy(self) -> bool:
+        return not any(problem.is_unhealthy for problem in self.problems)
+
+    @property
+    def actions_needed(self) -> tuple[Problem, ...]:
+        return tuple(problem for problem in self.problems if problem.needs_user)
+
+    @property
+    def warnings(self) -> tuple[Problem, ...]:
+        """The problems that leave the cluster healthy."""
+        return tuple(problem for problem in self.problems if not problem.is_unhealthy)
 
     @property
     def deleted_addons(self) -> tuple[str, ...]:

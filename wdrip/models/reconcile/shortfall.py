@@ -2,7 +2,6 @@
 
 from pydantic import AwareDatetime
 
-from wdrip.models.base.text import Text
 from wdrip.models.base.workflow_state import WorkflowState
 
 IMPAIRED_NODES = "nodes"
@@ -21,5 +20,3 @@ class Shortfall(WorkflowState):
     """The fewest changes that have been left to reach that state; None if they could never be counted."""
     leftover: int = 0
     """How much had to go at the last observation, such as outdated machines."""
-    remedy: Text = ""
-    """What a user can do; empty unless it has stalled."""

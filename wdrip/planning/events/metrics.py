@@ -7,7 +7,6 @@ from wdrip import names
 from wdrip.models.api.conditions import Reason
 from wdrip.models.cluster.reference import ListedCluster
 from wdrip.models.reconcile.members import Health
-from wdrip.planning.events.problems import find_unhealthy
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.masters.certificates import find_ca_expiry
 from wdrip.planning.pools.machines import classify_machines
@@ -62,7 +61,7 @@ def measure_observation(cluster: str, plane: ControlPlane, stored_masters: int |
     """Yield the samples of one observation. stored_masters: the replicas of the MasterSet's stored copy."""
     labels, observation = {"cluster": cluster}, plane.observation
     yield Sample(names.METRIC_OBSERVED, plane.at.timestamp(), labels)
-    yield Sample(names.METRIC_HEALTHY, find_unhealthy(plane) is None, labels)
+    yield Sample(names.METRIC_HEALTHY, plane.memory.is_healthy, labels)
     yield Sample(names.METRIC_ACTION_NEEDED, bool(plane.memory.actions_needed), labels)
     yield Sample(names.METRIC_PAUSED, plane.memory.pause is not None, labels)
     if observation.api is not Health.UNKNOWN:
@@ -84,7 +83,8 @@ def measure_observation(cluster: str, plane: ControlPlane, stored_masters: int |
         size = 0 if pool.deleting else effective_size(plane, pool)
         yield Sample(names.METRIC_POOL_DESIRED, size, {**labels, "pool": pool.name})
         yield Sample(names.METRIC_POOL_MACHINES, len(machines.all), {**labels, "pool": pool.name})
-        yield Sample(names.METRIC_POOL_READY, len(machines.ready), {**labels, "pool": pool.name})
+        ready = sum(not plane.nodes[machine.node_name].lacks_network for machine in machines.ready)
+        yield Sample(names.METRIC_POOL_READY, ready, {**labels, "pool": pool.name})
 
 
 def _count_ready_masters(plane: ControlPlane) -> int | None:

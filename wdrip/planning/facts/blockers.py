@@ -8,22 +8,17 @@ from collections.abc import Iterable, Sequence
 from datetime import timedelta
 from typing import NamedTuple
 
-from wdrip.models.api.conditions import Condition, ConditionType, Reason
+from wdrip.models.api.conditions import Reason
+from wdrip.models.base.event_kind import EventKind
 from wdrip.models.base.refusal import Refusal
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.observation.addon import AddonHealth
 from wdrip.models.observation.cluster import ClusterObservation
-from wdrip.models.reconcile.memory import Memory, Obstacle, Outcome
+from wdrip.models.reconcile.memory import Memory, Outcome
+from wdrip.models.reconcile.problem import Problem
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts import leases, retries
 from wdrip.planning.facts.topology import list_masters
-
-_CONDITION_TYPES: dict[str, ConditionType] = {
-    Reason.READ_FAILED: ConditionType.API_READABLE,
-    Reason.NODE_TERMINATING: ConditionType.NODES_REMOVED,
-    Reason.WRITE_REFUSED: ConditionType.WRITES_ACCEPTED,
-    Reason.WRITE_FAILED: ConditionType.WRITES_ACCEPTED,
-}
 
 FINALIZER_GRACE = timedelta(minutes=1)
 """How long a deleted Node may be terminating before its finalizers are reported."""
@@ -39,7 +34,7 @@ class FailedWrite(NamedTuple):
     refusal: Refusal | None
 
 
-def find_problems(observation: ClusterObservation, memory: Memory) -> tuple[Obstacle, ...]:
+def find_problems(observation: ClusterObservation, memory: Memory) -> tuple[Problem, ...]:
     """Return a blocker each for stalled controllers, damaged join configuration and a rejected join."""
     messages = {
         Reason.CONTROLLERS_STALLED: describe_controllers(observation, memory),
@@ -47,7 +42,7 @@ def find_problems(observation: ClusterObservation, memory: Memory) -> tuple[Obst
         Reason.JOIN_REFUSED: _describe_refused_join(observation, memory),
     }
     return tuple(
-        Obstacle(reason=reason, message=message, serious=True)
+        Problem(reason=reason, message=message, kind=EventKind.UNHEALTHY)
         for reason, message in messages.items()
         if message
     )
@@ -74,10 +69,10 @@ def why_joins_fail(observation: ClusterObservation, memory: Memory) -> str:
     return ""
 
 
-def observed_blockers(observation: ClusterObservation) -> tuple[Obstacle, ...]:
+def observed_blockers(observation: ClusterObservation) -> tuple[Problem, ...]:
     """Return the failed reads, and the deleted Nodes that finalizers block."""
     reads = [
-        Obstacle(reason=Reason.READ_FAILED, message=error, serious=True)
+        Problem(reason=Reason.READ_FAILED, message=error, kind=EventKind.UNHEALTHY)
         for _, error in sorted(observation.unreadable.items())
     ]
     blocked: dict[tuple[str, ...], list[str]] = {}
@@ -90,45 +85,34 @@ def observed_blockers(observation: ClusterObservation) -> tuple[Obstacle, ...]:
     )
 
 
-def recovery_blockers(addons: AddonHealth | None) -> tuple[Obstacle, ...]:
-    """Return what is still wrong after the last recovery. The blocker is serious if a user must fix it."""
+def recovery_blockers(addons: AddonHealth | None) -> tuple[Problem, ...]:
+    """Return what is still wrong after the last recovery, such as a DNS server that does not start."""
     if addons is None or addons.ok:
         return ()
     return (
-        Obstacle(
-            reason=addons.reason, message=addons.message, serious=addons.reason == Reason.ADMISSION_BLOCKS
-        ),
+        Problem(kind=EventKind.UNHEALTHY, reason=addons.reason, subject="add-ons", message=addons.message),
     )
 
 
-def write_blockers(failures: Iterable[FailedWrite]) -> tuple[Obstacle, ...]:
+def write_blockers(failures: Iterable[FailedWrite]) -> tuple[Problem, ...]:
     """Turn failed writes into blockers: one for each webhook or policy that refused, one per other error."""
-    by_cause: dict[str, Obstacle] = {}
+    by_cause: dict[str, Problem] = {}
     for message, refusal in failures:
         reason = Reason.WRITE_REFUSED if refusal else Reason.WRITE_FAILED
         denied = refusal is not None and not refusal.unreachable
-        blocker = Obstacle(reason=reason, message=message, serious=refusal is not None, denied=denied)
+        kind = EventKind.UNHEALTHY if refusal else None
+        blocker = Problem(kind=kind, reason=reason, message=message, denied=denied)
         by_cause.setdefault(refusal.refuser if refusal else message, blocker)
     return tuple(by_cause.values())[:MAX_PER_KIND]
 
 
-def select_write_blockers(blockers: Iterable[Obstacle]) -> tuple[Obstacle, ...]:
+def select_write_blockers(blockers: Iterable[Problem]) -> tuple[Problem, ...]:
     return tuple(
         blocker for blocker in blockers if blocker.reason in (Reason.WRITE_REFUSED, Reason.WRITE_FAILED)
     )
 
 
-def blocker_conditions(blockers: Iterable[Obstacle]) -> list[Condition]:
-    """Return the MasterSet's conditions for the blockers, each with its first message. All are False."""
-    by_type: dict[str, Condition] = {}
-    for blocker in blockers:
-        if kind := _CONDITION_TYPES.get(blocker.reason):
-            condition = Condition(type=kind, status="False", reason=blocker.reason, message=blocker.message)
-            by_type.setdefault(kind, condition)
-    return list(by_type.values())
-
-
-def finalizer_blocker(nodes: Sequence[str], finalizers: Sequence[str]) -> Obstacle:
+def finalizer_blocker(nodes: Sequence[str], finalizers: Sequence[str]) -> Problem:
     """Return the blocker for deleted Nodes that these finalizers hold."""
     patch = '{"metadata":{"finalizers":null}}'
     message = (
@@ -136,7 +120,7 @@ def finalizer_blocker(nodes: Sequence[str], finalizers: Sequence[str]) -> Obstac
         "check its controller, or remove the finalizer with "
         f"`kubectl patch node {nodes[0]} --type merge -p '{patch}'`"
     )
-    return Obstacle(reason=Reason.NODE_TERMINATING, message=message)
+    return Problem(reason=Reason.NODE_TERMINATING, message=message)
 
 
 def _describe_refused_join(observation: ClusterObservation, memory: Memory) -> str:
@@ -157,3 +141,10 @@ def _with_failure(problem: str, step: StepKind, observation: ClusterObservation,
         return f"{problem}; {step.value} failed: {last.detail}"
     # Shorten the problem, so that the message's length limit does not cut off the refusal and its advice.
     return refusal.describe(f"{textwrap.shorten(problem, 80, placeholder=' …')}; ")
+
+
+def with_failed_writes(problems: Sequence[Problem], failures: Iterable[FailedWrite]) -> tuple[Problem, ...]:
+    """Return the verdict with these failed writes in place of the earlier ones."""
+    earlier = select_write_blockers(problems)
+    updated = (*(problem for problem in problems if problem not in earlier), *write_blockers(failures))
+    return tuple(sorted(updated, key=lambda problem: not problem.is_unhealthy))

@@ -3,6 +3,7 @@
 They are only reported. A new machine would run the same pods, and depend on the same controllers.
 """
 
+from collections.abc import Sequence
 from datetime import datetime, timedelta
 
 from wdrip.models.base.text import abbreviate_list, singular_or_plural
@@ -46,3 +47,11 @@ def describe_impairment(nodes: list[NodeState]) -> str:
 def advise_on_impairment(node: NodeState) -> str:
     remedy = _REMEDIES.get(node.impairment, "repair the controller that should remove the taint")
     return f"{remedy}; `kubectl describe node {node.name}` shows the details"
+
+
+def describe_missing_network(nodes: Sequence[str]) -> str:
+    """Name the Nodes that lack the user's own pod network, with the remedy."""
+    return (
+        f"no pod can start on Node {abbreviate_list(nodes, 2)} for lack of a pod network; install or repair "
+        f"your network plugin, and see `kubectl describe node {nodes[0]}`"
+    )

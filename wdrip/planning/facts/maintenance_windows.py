@@ -7,7 +7,7 @@ from datetime import datetime
 from wdrip.models.api.conditions import Reason
 from wdrip.models.config.maintenance import MaintenanceWindow
 from wdrip.models.reconcile.decision import Act, Decision, Settled
-from wdrip.models.reconcile.memory import Obstacle
+from wdrip.models.reconcile.problem import Problem
 
 
 def closed_until(windows: Sequence[MaintenanceWindow], now: datetime) -> datetime | None:
@@ -29,7 +29,7 @@ class Maintenance:
 
     windows: Sequence[MaintenanceWindow]
     at: datetime
-    deferred: list[Obstacle] = field(default_factory=list)
+    deferred: list[Problem] = field(default_factory=list)
     """The work that waits for a window. This is not a `Wait`, because the cluster counts as idle."""
 
     def admit(self, planned: Decision, urgent: Decision | None = None) -> Decision:
@@ -46,5 +46,5 @@ class Maintenance:
             return urgent
         step = " of ".join(filter(None, (planned.step.value, planned.target.subject)))
         message = f"{step} waits for the maintenance window at {opens:%Y-%m-%d %H:%M} UTC: {planned.reason}"
-        self.deferred.append(Obstacle(reason=Reason.OUTSIDE_WINDOW, message=message))
+        self.deferred.append(Problem(reason=Reason.OUTSIDE_WINDOW, message=message))
         return Settled()

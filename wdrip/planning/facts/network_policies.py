@@ -3,16 +3,17 @@
 from collections.abc import Iterator
 
 from wdrip.models.api.conditions import Reason
+from wdrip.models.base.event_kind import EventKind
 from wdrip.models.base.text import abbreviate_list, singular_or_plural
 from wdrip.models.base.version import minor
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.optional_addon import OLDEST_KUBERNETES
 from wdrip.models.observation.cluster import ClusterObservation
-from wdrip.models.reconcile.memory import Obstacle
+from wdrip.models.reconcile.problem import Problem
 
 
-def policy_blockers(observation: ClusterObservation, record: ClusterRecord) -> Iterator[Obstacle]:
-    """Yield a serious blocker if a NetworkPolicy has no effect, because its author relies on it."""
+def policy_blockers(observation: ClusterObservation, record: ClusterRecord) -> Iterator[Problem]:
+    """Yield a problem if a NetworkPolicy has no effect, because its author relies on it."""
     policies = observation.unenforced_policies
     if not policies:
         return
@@ -31,4 +32,4 @@ def policy_blockers(observation: ClusterObservation, record: ClusterRecord) -> I
         )
     subject = singular_or_plural(policies, "NetworkPolicy {} is", "NetworkPolicies {} are")
     message = f"{subject.format(abbreviate_list(policies, 1))} not enforced; {remedy}"
-    yield Obstacle(reason=Reason.POLICIES_NOT_ENFORCED, message=message, serious=True)
+    yield Problem(reason=Reason.POLICIES_NOT_ENFORCED, message=message, kind=EventKind.UNHEALTHY)

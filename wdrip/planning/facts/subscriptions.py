@@ -6,9 +6,8 @@ from datetime import datetime, timedelta
 from wdrip.models.api.conditions import Reason
 from wdrip.models.base.event_kind import EventKind
 from wdrip.models.base.text import abbreviate_list
-from wdrip.models.events.alerts import Problem
 from wdrip.models.observation.cluster import ClusterObservation, MachineState, RetiredMachine
-from wdrip.models.reconcile.memory import Obstacle
+from wdrip.models.reconcile.problem import Problem
 
 EXPIRY_NOTICE = timedelta(days=7)
 """How long before a subscription expires users are notified."""
@@ -26,13 +25,13 @@ def why_subscription_holds(machine: MachineState | RetiredMachine) -> str:
     )
 
 
-def subscription_blockers(observation: ClusterObservation) -> Iterator[Obstacle]:
+def subscription_blockers(observation: ClusterObservation) -> Iterator[Problem]:
     """Yield a note that names the machines with subscriptions, for `wdrip status` and the MasterSet."""
     if expiries := _list_expiries(observation):
         machines = abbreviate_list([f"{instance_id} (until {end:%Y-%m-%d})" for end, instance_id in expiries])
         first_expiry, _ = expiries[0]
         soon = first_expiry - observation.at <= EXPIRY_NOTICE
-        yield Obstacle(
+        yield Problem(
             reason=Reason.SUBSCRIPTION_EXPIRING if soon else Reason.SUBSCRIBED,
             message=f"wdrip cannot delete or upgrade machines with a subscription: {machines}",
         )

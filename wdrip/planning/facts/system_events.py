@@ -9,14 +9,17 @@ from datetime import datetime, timedelta
 
 from wdrip import names
 from wdrip.models.api.conditions import Reason
+from wdrip.models.base.event_kind import EventKind
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.config.maintenance import MaintenanceWindow
+from wdrip.models.events.alerts import MAX_ALERTS
 from wdrip.models.observation.cluster import ClusterObservation
-from wdrip.models.reconcile.memory import Memory, Obstacle
+from wdrip.models.reconcile.memory import Memory
+from wdrip.models.reconcile.problem import Problem
 from wdrip.models.reconcile.system_events import SystemEvent
 from wdrip.planning.facts.local_data import list_machines_with_data
 from wdrip.planning.facts.maintenance_windows import closed_until
-from wdrip.planning.facts.subscriptions import subscription_blockers
+from wdrip.planning.facts.subscriptions import find_expiring, subscription_blockers
 
 READ_EVERY = timedelta(minutes=30)
 """ECS announces maintenance days ahead, so the events are read rarely."""
@@ -32,8 +35,6 @@ URGENT_WITHIN = timedelta(hours=2)
 
 DEBT = "financial"
 """The reason that ECS gives for locking a machine whose account has an overdue payment."""
-
-_MAX_REPORTED = 5
 
 
 def must_read_events(memory: Memory, at: datetime) -> bool:
@@ -82,23 +83,38 @@ def find_due(
     ]
 
 
-def cloud_blockers(memory: Memory, observation: ClusterObservation) -> Iterator[Obstacle]:
+def cloud_blockers(memory: Memory, observation: ClusterObservation) -> Iterator[Problem]:
     """Yield the subscriptions, locks and planned maintenance, for `wdrip status` and the MasterSet."""
     yield from subscription_blockers(observation)
     for lock in sorted({machine.lock for machine in observation.machines} - {"", names.LOCK_RECLAIMED}):
         locked = [machine for machine in observation.machines if machine.lock == lock]
-        yield Obstacle(
+        is_serious = lock == DEBT or any(machine.role == names.ROLE_MASTER for machine in locked)
+        yield Problem(
+            kind=EventKind.UNHEALTHY if is_serious else None,
             reason=Reason.MACHINE_LOCKED,
             message=describe_lock([machine.instance_id for machine in locked], lock),
-            serious=lock == DEBT or any(machine.role == names.ROLE_MASTER for machine in locked),
         )
-    events = list_events(memory, {machine.instance_id for machine in observation.machines})
-    messages = [event.describe() for event in events[:_MAX_REPORTED]]
-    if more := len(events[_MAX_REPORTED:]):
-        messages[-1] += f"; and {more} later events"
-    yield from (Obstacle(reason=Reason.MAINTENANCE_PLANNED, message=message) for message in messages)
+    yield from _find_maintenance(memory, observation)
     if memory.system_events is not None and (error := memory.system_events.error):
-        yield Obstacle(reason=Reason.MAINTENANCE_UNKNOWN, message=error)
+        yield Problem(reason=Reason.MAINTENANCE_UNKNOWN, message=error)
+
+
+def _find_maintenance(memory: Memory, observation: ClusterObservation) -> list[Problem]:
+    """Return a problem for the earliest maintenance event of each machine, or else for its expiry."""
+    by_instance: dict[str, Problem] = {}
+    for event in list_events(memory, {machine.instance_id for machine in observation.machines}):
+        problem = Problem(
+            kind=EventKind.MAINTENANCE_PLANNED,
+            reason=event.type,
+            subject=event.instance_id,
+            message=event.describe(),
+            until=event.not_before,
+            urgent=True,
+        )
+        by_instance.setdefault(event.instance_id, problem)
+    for problem in find_expiring(observation):
+        by_instance.setdefault(problem.subject, problem)
+    return list(by_instance.values())[:MAX_ALERTS]
 
 
 def describe_lock(instance_ids: Sequence[str], lock: str) -> str:

@@ -9,8 +9,9 @@ from wdrip.models.api.conditions import Reason
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.observation.cluster import ClusterObservation
 from wdrip.models.reconcile.decision import Act, Decision, QuorumLost, Settled, Target, Wait
-from wdrip.models.reconcile.memory import Memory, Obstacle
+from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.pause import Pause
+from wdrip.models.reconcile.problem import Problem
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.etcd.quorum import describe_unfinished_change, has_quorum, voters
 from wdrip.planning.facts import symptoms
@@ -182,7 +183,7 @@ def is_node_pause(decision: Decision) -> bool:
     return isinstance(decision, Wait) and decision.reason_code == Reason.NODE_PAUSED
 
 
-def pause_blockers(memory: Memory, observation: ClusterObservation) -> Iterator[Obstacle]:
+def pause_blockers(memory: Memory, observation: ClusterObservation) -> Iterator[Problem]:
     """Yield blockers for paused Nodes, and for an etcd membership change that the pause interrupts."""
     paused = sorted(
         machine.node_name for machine in observation.machines if machine.instance_id in memory.paused_machines
@@ -192,6 +193,6 @@ def pause_blockers(memory: Memory, observation: ClusterObservation) -> Iterator[
             f"wdrip neither heals nor removes Node {abbreviate_list(paused, 2)}; to resume, run "
             f"`kubectl annotate node {paused[0]} {names.ANNOTATION_PAUSED}-`"
         )
-        yield Obstacle(reason=Reason.NODE_PAUSED, message=message)
+        yield Problem(reason=Reason.NODE_PAUSED, message=message)
     if memory.pause is not None and (unfinished := describe_unfinished_change(memory.last_members)):
-        yield Obstacle(reason=Reason.PAUSED, message=unfinished)
+        yield Problem(reason=Reason.PAUSED, message=unfinished)

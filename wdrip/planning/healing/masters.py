@@ -9,7 +9,7 @@ from datetime import datetime, timedelta
 
 from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.cluster import LEADER_LEASES
-from wdrip.models.reconcile.decision import Act, Gate, Settled, Target, Wait, first_of
+from wdrip.models.reconcile.decision import Act, Target, Wait
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import MASTERS
 from wdrip.models.reconcile.step_kind import StepKind
@@ -20,7 +20,6 @@ from wdrip.planning.facts.control_plane import LEASE_OVERDUE, ControlPlane
 from wdrip.planning.facts.remediation import CONFIRM_AFTER, Remediation
 from wdrip.planning.facts.retries import MAX_PAUSE, RECENT
 from wdrip.planning.facts.topology import Master, describe_masters
-from wdrip.planning.gates.machine_guards import guard_step
 from wdrip.planning.gates.overload import SIDE_EFFECTS_LAST, wait_for_overload
 from wdrip.planning.masters.backup_first import backup_first, is_dead
 from wdrip.planning.masters.leave import leave_etcd, move_leader
@@ -33,19 +32,13 @@ REPAIR_PAUSES = (*(timedelta(seconds=seconds) for seconds in (30, 60, 120, 300))
 """The backoff of RepairJoins. It also applies after a success: another client may revert every repair."""
 
 
-def heal_masters(plane: ControlPlane, gate: Gate = lambda decision: decision) -> Act | Wait | Settled:
-    """Return the next step for the master that needs it most. Requires a healthy API server and a quorum.
-
-    `guard_step` turns an unsafe step into a wait, and `gate` does the same for a step that may not run now.
-    The first remaining step is chosen.
-    """
+def heal_masters(plane: ControlPlane) -> list[Act | Wait]:
+    """Return the possible repairs, the most urgent first. Requires a healthy API server and a quorum."""
     machine_step = (
         _finish_new_disk(plane) or _start_stopped(plane) or _register_nodes(plane) or _remediate(plane)
     )
     repairs = (_take_out_of_service(plane), _restart_controllers(plane), _repair_joins(plane), machine_step)
-    steps = (_wait_if_overloaded(plane), *repairs, _wait_for_nodes(plane))
-    decision = first_of(gate(guard_step(plane, step)) for step in steps if step is not None)
-    return decision if isinstance(decision, Act | Wait) else Settled()
+    return [step for step in (_wait_if_overloaded(plane), *repairs, _wait_for_nodes(plane)) if step]
 
 
 def _wait_if_overloaded(plane: ControlPlane) -> Wait | None:

@@ -9,7 +9,7 @@ from wdrip import names
 from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.cluster import ApiRead, MachineState, NodeState
 from wdrip.models.observation.workload import LOST_VOLUMES
-from wdrip.models.reconcile.decision import Act, Decision, Gate, Settled, Target, Wait, first_of
+from wdrip.models.reconcile.decision import Act, Target, Wait
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Memory, Outcome, PoolMemory, pool_group
 from wdrip.models.reconcile.step_kind import StepKind
@@ -20,7 +20,6 @@ from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.remediation import CONFIRM_AFTER, GRACE_PERIODS, UNHEALTHY_AFTER, next_remediation
 from wdrip.planning.facts.retries import JOIN_GRACE, MAX_PAUSE, MAX_TRIES, RECENT
 from wdrip.planning.facts.topology import is_node_healthy
-from wdrip.planning.gates.machine_guards import guard_step
 from wdrip.planning.pools.accepted import for_new_machines
 from wdrip.planning.pools.machines import find_refused_join
 from wdrip.planning.pools.shrink import report_held
@@ -33,21 +32,13 @@ _JOIN_PAUSE_FACTOR = 10
 """A held machine waits this many times as long as its last join took, because a join delays other steps."""
 
 
-def heal_workers(plane: ControlPlane, gate: Gate = lambda decision: decision) -> Act | Wait | Settled:
-    """Return the next step for an unhealthy worker node.
+def heal_workers(plane: ControlPlane) -> list[tuple[MachineState, Act | Wait]]:
+    """Return each worker node that needs a repair, with its next step.
 
     Nothing is done while the API server is down, because the Nodes' health is unknown then. Machines of
-    deleted pools, or of no pool, are handled in `scale.py`.
+    deleted pools, or of no pool, are handled in `scale.py`, which also reports the held machines.
     """
-    # `plan_pools` reports the held machines.
-    decision = first_of([gate(guard_step(plane, step)) for step in _plan_steps(plane) if not _is_hold(step)])
-    return decision if isinstance(decision, Act | Wait) else Settled()
-
-
-def heal_pool(plane: ControlPlane, pool: str) -> Decision:
-    """Like `heal_workers`, but only for the machines of one pool. `plan_pool` reports the paused ones."""
-    steps = _plan_steps(plane, only=pool, skipped=plane.memory.paused_machines)
-    return first_of(guard_step(plane, step) for step in steps if not _is_hold(step))
+    return [(machine, step) for machine, step in _plan_steps(plane) if not _is_hold(step)]
 
 
 def list_pools_without_nodes(plane: ControlPlane) -> Collection[str]:
@@ -75,7 +66,7 @@ def record_held(plane: ControlPlane) -> Memory:
 
     machines = plane.observation.machines
     broken = {machine.instance_id for machine in machines if not is_healthy(machine)}
-    newly_held = [step.subject for step in _plan_steps(plane) if isinstance(step, Wait) and _is_hold(step)]
+    newly_held = [machine.instance_id for machine, step in _plan_steps(plane) if _is_hold(step)]
     held = tuple(instance for instance in dict.fromkeys((*memory.held, *newly_held)) if instance in broken)
     # A machine that ECS omits stays in `lost_volumes`, because nothing else could renew its hold.
     with_volumes = {one.instance_id for one in machines if plane.node_data(one).volumes}
@@ -101,14 +92,13 @@ def _is_hold(step: Act | Wait) -> bool:
     return isinstance(step, Wait) and step.reason_code == Reason.MACHINE_HELD
 
 
-def _plan_steps(plane: ControlPlane, only: str = "", skipped: Collection[str] = ()) -> Iterator[Act | Wait]:
+def _plan_steps(plane: ControlPlane) -> Iterator[tuple[MachineState, Act | Wait]]:
     if plane.observation.api is not Health.HEALTHY:
         return
     pools = _list_pools(plane)
     breakers = _CircuitBreakers(plane, pools)
     for pool in pools:
-        if only in ("", pool):
-            yield from _PoolHealer(plane, pool, breakers).plan_steps(skipped)
+        yield from _PoolHealer(plane, pool, breakers).plan_steps()
 
 
 def _list_pools(plane: ControlPlane) -> tuple[str, ...]:
@@ -181,14 +171,12 @@ class _PoolHealer:
     name: str
     breakers: _CircuitBreakers
 
-    def plan_steps(self, skipped: Collection[str]) -> Iterator[Act | Wait]:
-        """Yield a step for each machine that needs one and is not skipped, oldest machine first."""
-        machines = (machine for machine in self._machines if machine.instance_id not in skipped)
-        for machine in sorted(machines, key=lambda machine: (machine.created, machine.instance_id)):
+    def plan_steps(self) -> Iterator[tuple[MachineState, Act | Wait]]:
+        """Yield each machine that needs a step, with that step, oldest machine first."""
+        for machine in sorted(self._machines, key=lambda machine: (machine.created, machine.instance_id)):
             plan = self._plan_held if machine.instance_id in self.plane.memory.held else self._plan_step
-            step = plan(machine, self.plane.nodes.get(machine.node_name))
-            if step is not None:
-                yield step
+            if step := plan(machine, self.plane.nodes.get(machine.node_name)):
+                yield machine, step
 
     @property
     def _machines(self) -> tuple[MachineState, ...]:

@@ -2,7 +2,7 @@
 
 from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.cluster import NodeState
-from wdrip.models.reconcile.decision import Act, Gate, Target, Wait, first_of
+from wdrip.models.reconcile.decision import Act, Target, Wait
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.reconcile.memory import Outcome
 from wdrip.models.reconcile.step_kind import StepKind
@@ -26,7 +26,7 @@ def plan_leave(plane: ControlPlane, leaving: Master, why: str, group: str = "") 
 
     The order preserves the API server and the quorum: remove the master from the load balancer, drain it,
     take a backup, move etcd's leadership away, check the quorum again, remove the etcd member, and delete the
-    machine or hold it for its local volumes. `plan_orphaned_node` then deletes the Node.
+    machine or hold it for its local volumes. `plan_orphaned_nodes` then deletes the Node.
     """
     step = leave_etcd(plane, leaving, why, group)
     if step is not None:
@@ -205,16 +205,15 @@ def _remove_orphaned_member(plane: ControlPlane, member: EtcdMember, name: str) 
     return backup_first(plane, "", f"removing etcd member {name}", dead=dead, before=removal) or removal
 
 
-def plan_orphaned_node(plane: ControlPlane, gate: Gate = lambda decision: decision) -> Act | Wait | None:
-    """Delete the Node of a machine that is gone, so that its pods are recreated elsewhere.
+def plan_orphaned_nodes(plane: ControlPlane) -> list[Act | Wait]:
+    """Delete the Node of each machine that is gone, so that its pods are recreated elsewhere.
 
     The Node stays while the machine's member is still in etcd, to show that work is left. A terminating Node
     is not an orphan; `blockers.py` reports its finalizers.
     """
     members = {member.name for member in plane.members}
-    nodes = [node for node in plane.orphaned_nodes if node.name not in members]
-    decision = first_of([gate(_wait_before_deleting(plane, node) or _delete_node(node)) for node in nodes])
-    return decision if isinstance(decision, Act | Wait) else None
+    nodes = (node for node in plane.orphaned_nodes if node.name not in members)
+    return [_wait_before_deleting(plane, node) or _delete_node(node) for node in nodes]
 
 
 def _delete_node(node: NodeState) -> Act:

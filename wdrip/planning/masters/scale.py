@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from datetime import timedelta
 
 from wdrip.models.api.conditions import Reason
-from wdrip.models.reconcile.decision import Act, Gate, Launch, Settled, Target, Wait, first_of
+from wdrip.models.reconcile.decision import Act, Launch, Target, Wait
 from wdrip.models.reconcile.master_replicas import check_replicas
 from wdrip.models.reconcile.memory import MASTERS, Attempt, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
@@ -15,7 +15,7 @@ from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.outdated_masters import list_failed_drains
 from wdrip.planning.facts.remediation import CONFIRM_AFTER
 from wdrip.planning.facts.topology import Master, describe_masters
-from wdrip.planning.gates.machine_guards import guard_step, wait_for_uncertain
+from wdrip.planning.gates.machine_guards import wait_for_uncertain
 from wdrip.planning.gates.pause import wait_for_annotation
 from wdrip.planning.masters.held import plan_held, report_hold
 from wdrip.planning.masters.join import plan_attempt, plan_join
@@ -34,24 +34,20 @@ MAX_FAILED_JOINS = 3
 MAX_JOIN_BACKOFF = timedelta(hours=6)
 
 
-def plan_masters(plane: ControlPlane, gate: Gate = lambda decision: decision) -> Act | Wait | Settled:
-    """Return the next step that brings the masters to the desired number and configuration, if any.
+def plan_masters(plane: ControlPlane) -> list[Act | Wait]:
+    """Return the steps towards the desired number and configuration of the masters, the most urgent first.
 
     Unfinished work is completed before anything new begins, so `spec.replicas` may change at any time: it
     applies from the next step.
     """
-    # `gate` turns a step that may not run now into a wait. As a side effect, it reports the masters that are
-    # held (kept for their local volumes or subscription). So pass those through it before any early return.
-    held = [gate(guard_step(plane, step)) for step in plan_held(plane)]
-    if (wait := _check_preconditions(plane)) is not None:
-        return wait
-    decision = first_of(gate(guard_step(plane, step)) for step in _plan(plane) if step is not None)
-    master_set = plane.observation.master_set
+    held = list(plan_held(plane))
+    if wait := _check_preconditions(plane):
+        return [wait, *(step for step in held if isinstance(step, Wait))]
+    steps = [step for step in (*_plan(plane), *held) if step is not None]
     # A refused MasterSet is reported, and the masters are kept at the last accepted number meanwhile.
-    problem = master_set.problem if master_set else ""
-    refusal = gate(Wait(message=problem, reason_code=Reason.REPLICAS_REFUSED)) if problem else Settled()
-    decision = first_of((refusal, decision, *held))
-    return decision if isinstance(decision, Act | Wait) else Settled()
+    if (master_set := plane.observation.master_set) and master_set.problem:
+        steps.insert(0, Wait(message=master_set.problem, reason_code=Reason.REPLICAS_REFUSED))
+    return steps
 
 
 def _plan(plane: ControlPlane) -> Iterator[Act | Wait | None]:

@@ -1,23 +1,22 @@
 """The MasterSet's status: for `kubectl get masterset`, and to explain why it waits."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from pydantic import Field
 
 from wdrip.models.api.conditions import Condition, Reason
 from wdrip.models.api.conditions import ConditionType as Type
 from wdrip.models.backup.health import BackupHealth
+from wdrip.models.base.event_kind import EventKind
 from wdrip.models.base.parsing import Document
 from wdrip.models.base.text import Text
 from wdrip.models.observation.addon import AddonHealth
 from wdrip.models.reconcile.decision import Decision, Wait
 from wdrip.models.reconcile.master_replicas import ReplicasCheck, check_replicas
+from wdrip.models.reconcile.problem import Problem
+from wdrip.planning.change.sequencer import change_conditions
 from wdrip.planning.etcd.space import describe_database_size, is_nearly_full
-from wdrip.planning.facts import blockers
-from wdrip.planning.facts.advice import advise_on_data_difference
 from wdrip.planning.facts.control_plane import ControlPlane
-from wdrip.planning.facts.network_check import report_blocked_network
-from wdrip.planning.gates.overload import report_overloads
 from wdrip.planning.masters.certificates import describe_expiry, expires_soon
 from wdrip.planning.pools.status import with_transition_times
 
@@ -27,6 +26,28 @@ _PHASES = {
     "wait": Reason.WAITING,
     "quorum-lost": Reason.QUORUM_LOST,
 }
+
+_CONDITIONS: Mapping[str, tuple[Type, bool | None]] = {
+    Reason.MASTER_OVERLOADED: (Type.CPU_SUFFICES, False),
+    Reason.POD_NETWORK_BLOCKED: (Type.POD_NETWORK_CONNECTED, False),
+    Reason.NO_POD_NETWORK: (Type.POD_NETWORK_CONNECTED, False),
+    Reason.CONTROLLERS_STALLED: (Type.CONTROLLERS_RUNNING, False),
+    Reason.JOINS_BROKEN: (Type.JOINABLE, False),
+    Reason.JOIN_REFUSED: (Type.JOINABLE, False),
+    Reason.DATA_DIFFERS: (Type.ETCD_CONSISTENT, False),
+    Reason.READ_FAILED: (Type.API_READABLE, False),
+    Reason.NODE_TERMINATING: (Type.NODES_REMOVED, False),
+    Reason.WRITE_REFUSED: (Type.WRITES_ACCEPTED, False),
+    Reason.WRITE_FAILED: (Type.WRITES_ACCEPTED, False),
+    Reason.NODE_PAUSED: (Type.NODES_PAUSED, True),
+    Reason.OUTSIDE_WINDOW: (Type.MAINTENANCE_PENDING, True),
+    Reason.MAINTENANCE_PLANNED: (Type.CLOUD_MAINTENANCE, True),
+    Reason.MAINTENANCE_UNKNOWN: (Type.CLOUD_MAINTENANCE, None),
+    Reason.SUBSCRIBED: (Type.SUBSCRIPTIONS, True),
+    Reason.SUBSCRIPTION_EXPIRING: (Type.SUBSCRIPTIONS, True),
+    Reason.MACHINE_LOCKED: (Type.MACHINES_LOCKED, True),
+}
+"""The condition that shows the problems of each reason, and its status."""
 
 
 class MasterSetStatus(Document):
@@ -75,15 +96,18 @@ def masters_status(
     for type_, health in ((Type.BACKED_UP, backups), (Type.ADDONS_RECOVERED, addons)):
         if health is not None:
             conditions.append(_condition(type_, health.ok, health.reason, health.message))
-    conditions += [*_master_conditions(plane), *_component_conditions(plane), *_etcd_conditions(plane)]
-    conditions += [*_pause_conditions(plane), *_cloud_conditions(plane)]
+    healthy = _show_verdict(plane.memory.problems)
+    conditions += [healthy, *_show_problems(plane.memory.problems)]
+    shown = {condition.type for condition in conditions}
+    others = (*_master_conditions(plane), *_etcd_conditions(plane), *_other_conditions(plane))
+    conditions += (condition for condition in others if condition.type not in shown)
     return MasterSetStatus(
         observed_generation=master_set.generation,
         replicas=len(plane.masters),
         ready_replicas=ready,
         up_to_date_replicas=sum(master.id not in plane.outdated.ids for master in plane.masters),
         phase=phase,
-        message=message or check.message,
+        message=message or healthy.message or check.message,
         conditions=with_transition_times(conditions, previous, master_set.generation, plane.at),
     )
 
@@ -93,31 +117,37 @@ def _condition(type_: Type, holds: bool | None, reason: str, message: str = "") 
     return Condition(type=type_, status=status, reason=reason, message=message)
 
 
-def _pause_conditions(plane: ControlPlane) -> Iterator[Condition]:
-    """Yield the conditions for a paused cluster, paused Nodes, and a closed maintenance window."""
+def _show_verdict(problems: Sequence[Problem]) -> Condition:
+    if worst := next((problem for problem in problems if problem.is_unhealthy), None):
+        return _condition(Type.HEALTHY, False, worst.reason, worst.describe())
+    return _condition(Type.HEALTHY, True, Reason.NO_PROBLEM)
+
+
+def _show_problems(problems: Sequence[Problem]) -> Iterator[Condition]:
+    """Yield the conditions of `_CONDITIONS`. Each has the first of its reasons that a problem has."""
+    by_type: dict[Type, list[tuple[str, Problem]]] = {}
+    for problem in problems:
+        # The reason of ECS's maintenance is the type of its event.
+        is_event = problem.kind is EventKind.MAINTENANCE_PLANNED and problem.reason not in _CONDITIONS
+        reason = Reason.MAINTENANCE_PLANNED if is_event else problem.reason
+        if reason in _CONDITIONS:
+            by_type.setdefault(_CONDITIONS[reason][0], []).append((reason, problem))
+    for (reason, first), *others in by_type.values():
+        type_, status = _CONDITIONS[reason]
+        # The message of a failure ends with its remedy, which a longer text could lose.
+        alike = [one.message for other, one in others if status and other == reason]
+        yield _condition(type_, status, reason, "; ".join((first.message, *alike)))
+
+
+def _other_conditions(plane: ControlPlane) -> Iterator[Condition]:
+    if names := plane.memory.unelected:
+        message = f"wdrip cannot monitor components that run without leader election: {', '.join(names)}"
+        yield _condition(Type.CONTROLLERS_RUNNING, None, Reason.NOT_ELECTED, message)
+    elif plane.observation.leaders is not None:
+        yield _condition(Type.CONTROLLERS_RUNNING, True, Reason.LEASES_RENEWED)
     if pause := plane.memory.pause:
         yield _condition(Type.PAUSED, True, Reason.PAUSED, pause.describe())
-    for type_, reason in (
-        (Type.NODES_PAUSED, Reason.NODE_PAUSED),
-        (Type.MAINTENANCE_PENDING, Reason.OUTSIDE_WINDOW),
-    ):
-        if messages := [blocker.message for blocker in plane.memory.obstacles if blocker.reason == reason]:
-            yield _condition(type_, True, reason, "; ".join(messages))
-
-
-def _cloud_conditions(plane: ControlPlane) -> Iterator[Condition]:
-    def describe(reason: Reason) -> str:
-        return "; ".join(blocker.message for blocker in plane.memory.obstacles if blocker.reason == reason)
-
-    if message := describe(Reason.MAINTENANCE_PLANNED):
-        yield _condition(Type.CLOUD_MAINTENANCE, True, Reason.MAINTENANCE_PLANNED, message)
-    elif message := describe(Reason.MAINTENANCE_UNKNOWN):
-        yield _condition(Type.CLOUD_MAINTENANCE, None, Reason.MAINTENANCE_UNKNOWN, message)
-    for reason in (Reason.SUBSCRIBED, Reason.SUBSCRIPTION_EXPIRING):
-        if message := describe(reason):
-            yield _condition(Type.SUBSCRIPTIONS, True, reason, message)
-    if message := describe(Reason.MACHINE_LOCKED):
-        yield _condition(Type.MACHINES_LOCKED, True, Reason.MACHINE_LOCKED, message)
+    yield from change_conditions(plane.record.change if plane.record else None)
 
 
 def _master_conditions(plane: ControlPlane) -> Iterator[Condition]:
@@ -137,26 +167,8 @@ def _master_conditions(plane: ControlPlane) -> Iterator[Condition]:
     ]:
         message = f"a machine recently ran out of memory and killed processes: {'; '.join(killed)}"
         yield _condition(Type.MEMORY_SUFFICES, False, Reason.OUT_OF_MEMORY, message)
-    if overloads := report_overloads(plane):
-        yield _condition(Type.CPU_SUFFICES, False, Reason.MASTER_OVERLOADED, overloads[0].message)
     if disagreement := plane.observation.disagreement:
         yield _condition(Type.ETCD_REPORTS_AGREE, False, Reason.REPORTS_DIFFER, disagreement)
-
-
-def _component_conditions(plane: ControlPlane) -> Iterator[Condition]:
-    for wait in report_blocked_network(plane.memory.network_check):
-        yield _condition(Type.POD_NETWORK_CONNECTED, False, Reason.POD_NETWORK_BLOCKED, wait.message)
-    if message := blockers.describe_controllers(plane.observation, plane.memory):
-        yield _condition(Type.CONTROLLERS_RUNNING, False, Reason.CONTROLLERS_STALLED, message)
-    elif names := plane.memory.unelected:
-        message = f"wdrip cannot monitor components that run without leader election: {', '.join(names)}"
-        yield _condition(Type.CONTROLLERS_RUNNING, None, Reason.NOT_ELECTED, message)
-    elif plane.observation.leaders is not None:
-        yield _condition(Type.CONTROLLERS_RUNNING, True, Reason.LEASES_RENEWED)
-    for problem in blockers.find_problems(plane.observation, plane.memory):
-        if problem.reason != Reason.CONTROLLERS_STALLED:
-            yield _condition(Type.JOINABLE, False, problem.reason, problem.message)
-            break
 
 
 def _etcd_conditions(plane: ControlPlane) -> Iterator[Condition]:
@@ -166,9 +178,7 @@ def _etcd_conditions(plane: ControlPlane) -> Iterator[Condition]:
         if plane.is_etcd_full:
             reason = Reason.FULL
         yield _condition(Type.ETCD_HAS_SPACE, reason == Reason.ENOUGH, reason, f"the database size is {size}")
-    if difference := advise_on_data_difference(plane):
-        yield _condition(Type.ETCD_CONSISTENT, False, Reason.DATA_DIFFERS, difference)
-    elif plane.memory.comparison_failed and len(members) > 1:
+    if plane.memory.comparison_failed and len(members) > 1:
         message = "the members' data could not be compared, and wdrip retries every hour; "
         message += "see /var/lib/wdrip/operations/compare-etcd-data/log on the masters"
         yield _condition(Type.ETCD_CONSISTENT, None, Reason.NOT_COMPARED, message)

@@ -4,7 +4,8 @@ from wdrip.models.api.conditions import Reason
 from wdrip.models.base.text import abbreviate_list, singular_or_plural
 from wdrip.models.change_state.change import ChangePhase
 from wdrip.models.observation.cluster import NodePoolState
-from wdrip.models.reconcile.memory import Obstacle, PoolMemory
+from wdrip.models.reconcile.memory import PoolMemory
+from wdrip.models.reconcile.problem import Problem
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.pools.outdated import (
     is_outdated_by_edit,
@@ -15,12 +16,12 @@ from wdrip.planning.pools.outdated import (
 )
 
 
-def list_kept_warnings(plane: ControlPlane) -> list[Obstacle]:
+def list_kept_warnings(plane: ControlPlane) -> list[Problem]:
     """Return a warning of `wdrip status` for each pool that stays outdated."""
     return [kept for pool in plane.observation.node_pools or () if (kept := explain_kept(plane, pool))]
 
 
-def explain_kept(plane: ControlPlane, pool: NodePoolState) -> Obstacle | None:
+def explain_kept(plane: ControlPlane, pool: NodePoolState) -> Problem | None:
     """Return why outdated machines of the pool stay, with the remedy; None if all of them are replaced."""
     spec, memory = pool.spec, (plane.memory.pools or {}).get(pool.name, PoolMemory())
     is_spec_final = not pool.problems and not (memory.baseline and memory.baseline.is_recovering)
@@ -46,7 +47,7 @@ def explain_kept(plane: ControlPlane, pool: NodePoolState) -> Obstacle | None:
     if all(waits_for_expiry(one, spec) and is_outdated_by_edit(one, spec, memory, specs) for one in kept):
         ids = abbreviate_list([machine.instance_id for machine in kept], 2)
         remedy = "each is replaced when it expires, or when you convert it to pay-as-you-go"
-        return Obstacle(reason=Reason.SUBSCRIBED, message=f"{problem} with a subscription ({ids}); {remedy}")
+        return Problem(reason=Reason.SUBSCRIBED, message=f"{problem} with a subscription ({ids}); {remedy}")
     if spec.replaces_on_delete:
         remedy = "its strategy is OnDelete, so drain and delete each Node"
     elif is_stopped and not select_outdated(kept, spec, memory, None):
@@ -56,4 +57,4 @@ def explain_kept(plane: ControlPlane, pool: NodePoolState) -> Obstacle | None:
     else:
         patch = '{"spec":{"strategy":{}}}'
         remedy = f"to start a rollout, run `kubectl patch nodepool {pool.name} --type merge -p '{patch}'`"
-    return Obstacle(reason=Reason.NO_ROLLOUT, message=f"{problem}; {remedy}")
+    return Problem(reason=Reason.NO_ROLLOUT, message=f"{problem}; {remedy}")

@@ -10,19 +10,15 @@
 * Every pass decides again, so a size that changes meanwhile needs no special handling.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
-from datetime import timedelta
-from itertools import chain, zip_longest
-from types import MappingProxyType
 
 from wdrip.models.api.conditions import Reason
 from wdrip.models.base.text import MAX_TEXT_LENGTH, abbreviate_list, singular_or_plural
 from wdrip.models.change_state.findings import Finding
 from wdrip.models.observation.cluster import NodePoolState
 from wdrip.models.observation.workload import PoolObservation, ScalingDecision
-from wdrip.models.reconcile.decision import Act, Decision, Gate, Settled, Target, Wait, first_of
-from wdrip.models.reconcile.memory import pool_group
+from wdrip.models.reconcile.decision import Act, Decision, Settled, Target, Wait, first_of
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.topology import describe_machines
@@ -41,53 +37,33 @@ from wdrip.planning.pools.spec import find_pool_problems
 from wdrip.planning.pools.spot_volumes import list_losses
 from wdrip.planning.pools.surge import remove_unused_surge
 
-MIN_DRAIN_TIME = timedelta(minutes=2)
-"""Only healing preempts a drain during this time. Most drains take less."""
-
-DRAIN_TIME_SLICE = timedelta(minutes=5)
-"""If drains are blocked in several pools, each runs for this long in turn."""
-
 
 def plan_pools(
     plane: ControlPlane,
     pools: Mapping[str, PoolObservation],
     cluster_zones: Sequence[str],
-    gate: Gate = lambda decision: decision,
-    scaling: Mapping[str, ScalingDecision] = MappingProxyType({}),
-) -> Decision:
-    """Choose at most one step for all pools. Pools take turns, and a pool that must wait delays no other.
+    scaling: Mapping[str, ScalingDecision],
+) -> Iterator[tuple[str, Decision]]:
+    """Yield each pool's name with its next step and its waits. The name is empty for a wait of no pool.
 
-    pools, scaling: by pool name. cluster_zones: those with a vSwitch. gate: may turn one pool's step into a
-    wait before the pools are compared.
+    pools, scaling: by pool name. cluster_zones: those with a vSwitch.
     """
+    states = sorted(plane.observation.node_pools or (), key=lambda pool: pool.name)
     if problem := describe_crd_problem(plane):
-        return _wait_for_crd(problem)
+        yield from ((name, _wait_for_crd(problem)) for name in ("", *(pool.name for pool in states)))
+        return
     if plane.observation.node_pools is None:
-        return Wait(message="the node pools cannot be read", reason_code=Reason.API_UNREACHABLE)
-    decisions: list[Decision] = []
-    for pool in sorted(plane.observation.node_pools, key=lambda pool: pool.name):
+        yield "", Wait(message="the node pools cannot be read", reason_code=Reason.API_UNREACHABLE)
+        return
+    for pool in states:
         facts = pools.get(pool.name, PoolObservation())
-        # Each wait passes the gate, which reports it even in the passes in which the pool runs a step.
-        planned = _list_decisions(plane, pool, facts, cluster_zones, scaling.get(pool.name))
-        decisions += (gate(guard_step(plane, decision)) for decision in planned)
-        decisions += map(gate, (*list_held(plane, pool), *list_losses(facts)))
-    decisions.append(gate(_report_machines_without_pool(plane)))
-    acts = [decision for decision in decisions if isinstance(decision, Act)]
-    return _choose_step(plane, acts) if acts else first_of(decisions)
+        planned = plan_pool(plane, pool, facts, cluster_zones, scaling.get(pool.name))
+        for decision in (*planned, *list_held(plane, pool), *list_losses(facts)):
+            yield pool.name, decision
+    yield "", _report_machines_without_pool(plane)
 
 
 def plan_pool(
-    plane: ControlPlane,
-    pool: NodePoolState,
-    facts: PoolObservation,
-    cluster_zones: Sequence[str],
-    scaling: ScalingDecision | None = None,
-) -> Decision:
-    """Return the next step for one pool, as if it were the only one."""
-    return first_of(_list_decisions(plane, pool, facts, cluster_zones, scaling))
-
-
-def _list_decisions(
     plane: ControlPlane,
     pool: NodePoolState,
     facts: PoolObservation,
@@ -408,76 +384,3 @@ def _report_machines_without_pool(plane: ControlPlane) -> Decision:
 
 def _wait_for_crd(problem: str) -> Wait:
     return Wait(message=f"{problem}; no machine is changed", reason_code=Reason.CRD_DELETED)
-
-
-def why_drain_is_preempted(plane: ControlPlane, running: Act, chosen: Decision) -> str:
-    """Return why the running step is preempted; empty if it continues.
-
-    plane: as observed during the step. chosen: what would be decided now if no step were running.
-    """
-    if running.step is not StepKind.SHRINK_POOL or not isinstance(chosen, Act):
-        return ""
-    draining = set(running.target.instance_ids)
-    targets_same_machine = not draining.isdisjoint({chosen.target.instance_id, *chosen.target.instance_ids})
-    if targets_same_machine and chosen.step is not StepKind.UNCORDON:
-        return ""
-    nodes = [
-        plane.nodes.get(machine.node_name)
-        for machine in plane.observation.machines
-        if machine.instance_id in draining
-    ]
-    if len(nodes) < len(draining):
-        # The step has deleted a machine, and must end normally to record that: a preempted step cannot.
-        return ""
-    cordon_times = [node.cordoned for node in nodes if node is not None and node.unschedulable]
-    if not cordon_times:
-        return ""  # The drain has not begun.
-    # Let the drain run for MIN_DRAIN_TIME after each cordon. The time is None if a user cordoned the Node.
-    if any(since is not None and plane.at < since + MIN_DRAIN_TIME for since in cordon_times):
-        return ""
-    return f"the drain continues later, since other work is waiting: {chosen.reason}"
-
-
-def _choose_step(plane: ControlPlane, acts: Sequence[Act]) -> Act:
-    """Return the step of the pool that has waited longest. Launches of several pools are merged into one.
-
-    A cluster runs one step at a time, and a drain may be blocked for up to a day. So pools take turns, and an
-    interrupted drain is resumed only when there is nothing else to do.
-    acts: at least one, at most one per pool, sorted by pool name.
-    """
-    new_acts = [act for act in acts if not _resumes_drain(plane, act)]
-    if not new_acts:
-        turn = int(plane.at.timestamp() // DRAIN_TIME_SLICE.total_seconds())
-        return acts[turn % len(acts)]
-    last_run = {attempt.group: attempt.finished.timestamp() for attempt in plane.memory.attempts}
-    new_acts.sort(key=lambda act: last_run.get(act.group, 0))
-    if new_acts[0].step is not StepKind.GROW_POOLS:
-        return new_acts[0]
-    return _merge_launches([act for act in new_acts if act.step is StepKind.GROW_POOLS])
-
-
-def _resumes_drain(plane: ControlPlane, act: Act) -> bool:
-    """True if the step removes only machines whose Nodes are already cordoned."""
-    if act.step is not StepKind.SHRINK_POOL:
-        return False
-    machines = plane.machines_by_pool.get(act.target.node_pool, ())
-    nodes = [
-        plane.nodes.get(machine.node_name)
-        for machine in machines
-        if machine.instance_id in act.target.instance_ids
-    ]
-    return all(node is not None and node.unschedulable for node in nodes)
-
-
-def _merge_launches(acts: Sequence[Act]) -> Act:
-    """Merge the steps of all growing pools. If there are too many launches, each pool gets an equal share."""
-    rounds = zip_longest(*(act.target.launches for act in acts))
-    launches = [launch for launch in chain.from_iterable(rounds) if launch is not None][: grow.MAX_LAUNCHES]
-    groups = [act.group for act in acts]
-    launches.sort(key=lambda launch: groups.index(pool_group(launch.node_pool)))
-    # Each round takes one launch from each pool, so only the first MAX_LAUNCHES pools got any.
-    merged = acts[: grow.MAX_LAUNCHES]
-    if len(merged) == 1:
-        return merged[0]
-    reason = "; ".join(act.reason for act in merged)
-    return Act(step=StepKind.GROW_POOLS, target=Target(launches=tuple(launches)), reason=reason)

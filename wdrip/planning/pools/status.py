@@ -8,10 +8,11 @@ from wdrip.models.api.node_pool import NodePoolStatus, PoolPhase
 from wdrip.models.base.refusal import describe_failure
 from wdrip.models.observation.cluster import NodePoolState
 from wdrip.models.observation.workload import PoolObservation, ScalingDecision
-from wdrip.models.reconcile.decision import Act, Decision, Wait
+from wdrip.models.reconcile.decision import Act, Decision, Settled, Wait
 from wdrip.models.reconcile.memory import Attempt, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.facts.impaired_nodes import describe_missing_network
 from wdrip.planning.pools.backoff import REMOVAL_BACKOFF
 from wdrip.planning.pools.drain import BlockedPod
 from wdrip.planning.pools.kept import explain_kept
@@ -38,6 +39,10 @@ def pool_status(
     drain. refused: why wdrip's finalizer could not be written.
     """
     machines = classify_machines(plane, pool.name)
+    ready_nodes = [machine.node_name for machine in machines.ready]
+    without_network = sorted(name for name in ready_nodes if plane.nodes[name].lacks_network)
+    if without_network and isinstance(decision, Settled):
+        decision = Wait(message=describe_missing_network(without_network), reason_code=Reason.NO_POD_NETWORK)
     phase = _find_phase(pool, decision, machines)
     if phase in (PoolPhase.GROWING, PoolPhase.SHRINKING) and find_rollout(plane, pool).is_active:
         phase = PoolPhase.REPLACING
@@ -66,7 +71,7 @@ def pool_status(
     return NodePoolStatus(
         observed_generation=pool.generation,
         replicas=len(machines.all),
-        ready_replicas=len(machines.ready),
+        ready_replicas=len(ready_nodes) - len(without_network),
         up_to_date_replicas=sum(machine.instance_id not in outdated for machine in machines.active),
         phase=phase,
         message=message,

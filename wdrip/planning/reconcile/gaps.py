@@ -37,10 +37,8 @@ from wdrip.planning.facts.impaired_nodes import (
 )
 from wdrip.planning.facts.system_events import find_near
 from wdrip.planning.facts.topology import is_orphaned
-from wdrip.planning.gates.machine_guards import guard_step, wait_for_reads
+from wdrip.planning.gates.machine_guards import wait_for_reads
 from wdrip.planning.gates.pause import is_node_pause
-from wdrip.planning.healing.workers import heal_pool
-from wdrip.planning.masters.scale import plan_masters
 from wdrip.planning.pools.accepted import for_new_machines
 from wdrip.planning.pools.autoscaler.startup import StuckNode, find_stuck_node, is_starting
 from wdrip.planning.pools.backoff import why_unavailable, why_zone_is_unavailable
@@ -48,17 +46,9 @@ from wdrip.planning.pools.disk_zones import is_waiting
 from wdrip.planning.pools.machines import MAX_HELD, PoolMachines, classify_machines, has_passed_launch
 from wdrip.planning.pools.outdated import count_vacated, find_due
 from wdrip.planning.pools.reclaims import list_unhandled
-from wdrip.planning.pools.scale import plan_pool
 from wdrip.planning.pools.size import effective_size
-from wdrip.planning.reconcile.decide import Plan, settle_notice
+from wdrip.planning.reconcile.findings import CLUSTER, MASTER_SET, NODE_POOL, Plan, Work, settle_notice
 from wdrip.planning.rotation.machines import count_updates_left
-
-MASTER_SET = "masterset"
-NODE_POOL = "nodepool/"
-OTHER_POOLS = "nodepool/*"
-"""The stalled pools that are too many for a report of their own."""
-CLUSTER = "cluster"
-"""The subjects of gaps, which are stored and sent to webhooks. A pool's name follows NODE_POOL."""
 
 _NEEDS_HEALTHY_MASTERS = (
     Reason.WAITING,
@@ -149,10 +139,12 @@ def _measure_planned_work(plane: ControlPlane, observed: Observed, plan: Plan) -
     stage = plane.record.stage_kind if plane.record else None
     if not gaps:
         rest = plan.chosen
-    elif stage is not None and stage.replaces_machines:
-        rest = plan.upkeep
     else:
-        rest = first_of((plan.upkeep, plan.stage))
+        findings = (one for one in plan.about(CLUSTER) if not one.work.supports_healing)
+        is_rolling = stage is not None and stage.replaces_machines
+        rest = settle_notice(
+            first_of(one.decision for one in findings if not (is_rolling and one.work is Work.STAGE))
+        )
     if isinstance(rest, Settled) or is_node_pause(rest):
         rest = _wait_for_skipped_retry(plane) or _wait_for_finalizer(plane) or rest
     return gaps if isinstance(rest, Settled) else [*gaps, _measure_rest(plane, rest)]
@@ -185,7 +177,7 @@ def _list_held_orphans(plane: ControlPlane) -> list[NodeState]:
 def _list_unmeasured(plane: ControlPlane, plan: Plan, of_masters: Sequence[Gap]) -> list[Gap]:
     """Return the gaps of the pools and the cluster, for a pass that could not plan for them."""
     # Whatever was short at the last observation is not known to have recovered.
-    short = plane.memory.shortfalls.keys() - {MASTER_SET, IMPAIRED_NODES, OTHER_POOLS}
+    short = plane.memory.shortfalls.keys() - {MASTER_SET, IMPAIRED_NODES}
     reads = wait_for_reads(plane, ApiRead.NODES, ApiRead.NODE_POOLS)
     # The masters' gap cannot stand for this failure: it has another cause, and its own progress.
     only_pools_hidden = plane.nodes_readable and isinstance(reads, Wait)
@@ -244,9 +236,9 @@ def _decide_masters(plane: ControlPlane, plan: Plan) -> Decision:
     is_rolling = plane.record is not None and plane.record.stage_kind is StageKind.ROLL_MASTERS
     if isinstance(decision, Settled) and is_rolling and plane.outdated.ids:
         # The replacement has failed, which is no progress. The masters are short until the change stops.
-        decision = settle_notice(plan.stage)
+        decision = settle_notice(first_of(one.decision for one in plan.about(CLUSTER, Work.STAGE)))
     if is_node_pause(decision):
-        other = first_of((wait_for_reads(plane, ApiRead.NODES, ApiRead.MASTER_SET), plan_masters(plane)))
+        other = first_of(one.planned for one in plan.about(MASTER_SET, Work.READS, Work.SCALE_MASTERS))
         if isinstance(other, Wait) and other.reason_code in _NEEDS_HEALTHY_MASTERS:
             return decision
         decision = _look_past_pause(decision, other)
@@ -425,12 +417,11 @@ class _Pool:
         return starting | {node.name for node in self._stuck}
 
     def _decide(self) -> Decision:
-        """Return the decision for this pool alone. Healing comes first, because the pool waits for it."""
-        plane, pool = self.plane, self.pool
-        if isinstance(self.plan.chosen, Settled):
-            return Settled()
-        planned = plan_pool(plane, pool, self._facts, plane.config.iaas.all_zones, self._scaling)
-        return settle_notice(first_of((heal_pool(plane, pool.name), guard_step(plane, planned))))
+        """Return what the pool needs. The pool's own planner reports its paused machines."""
+        findings = self.plan.about(NODE_POOL + self.pool.name)
+        return settle_notice(
+            first_of(one.planned for one in findings if not self.plane.is_paused(one.machine))
+        )
 
     def _why_pods_wait(self, machines: PoolMachines) -> str:
         """Return why the pool provides no machine for the pending pods; empty if the pool is not at fault."""

@@ -10,16 +10,22 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 
 from wdrip.models.api.conditions import Reason
+from wdrip.models.base.event_kind import EventKind
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.reconcile.decision import Act, QuorumLost, Wait
-from wdrip.models.reconcile.memory import ActionNeeded, Attempt, Memory, Outcome, pool_group
+from wdrip.models.reconcile.memory import Attempt, Memory, Outcome, pool_group
+from wdrip.models.reconcile.problem import Problem
 from wdrip.models.reconcile.shortfall import Shortfall
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.gates.pause import is_node_pause
-from wdrip.planning.reconcile.gaps import CLUSTER, MASTER_SET, NODE_POOL, OTHER_POOLS, Gap
+from wdrip.planning.reconcile.findings import CLUSTER, MASTER_SET, NODE_POOL
+from wdrip.planning.reconcile.gaps import Gap
 
 STALLED_AFTER = timedelta(minutes=30)
+
+OTHER_POOLS = "nodepool/*"
+"""The subject of the stalled pools that are too many for a report of their own."""
 
 MAX_STALLED_POOLS = 5
 """How many stalled pools are reported one by one, the oldest first. The others share one report."""
@@ -51,8 +57,8 @@ class Stalls:
 
     shortfalls: Mapping[str, Shortfall] = field(default_factory=dict)
     """See `Memory.shortfalls`."""
-    actions: tuple[ActionNeeded, ...] = ()
-    """One for each stall."""
+    problems: tuple[Problem, ...] = ()
+    """One for each stall. Each has its own subject, and so its own notification."""
 
 
 def track_progress(plane: ControlPlane, gaps: Sequence[Gap], step: Act | None = None) -> Stalls:
@@ -80,19 +86,27 @@ def track_progress(plane: ControlPlane, gaps: Sequence[Gap], step: Act | None = 
 
 
 def _report(plane: ControlPlane, stalled: Sequence[Gap], shortfalls: dict[str, Shortfall]) -> Stalls:
-    """Return an action for each stall, and the shortfalls with the stalls' remedies."""
+    """Return the shortfalls, and a problem for each stall."""
     stalled = sorted(stalled, key=lambda gap: (shortfalls[gap.subject].since, gap.subject))
     others = [gap.subject for gap in stalled if gap.subject.startswith(NODE_POOL)][MAX_STALLED_POOLS:]
-    actions = []
+    problems = []
     for gap in (gap for gap in stalled if gap.subject not in others[1:]):
         subject, shortfall = gap.subject, shortfalls[gap.subject]
         message, remedy = _explain(plane, gap, shortfall.since)
         if subject in others:
             pools = abbreviate_list([other.removeprefix(NODE_POOL) for other in others])
             subject, message = OTHER_POOLS, f"more pools make no progress ({pools}); {message}"
-        shortfalls[subject] = shortfall.model_copy(update={"remedy": remedy})
-        actions.append(ActionNeeded(reason=Reason.STALLED, message=message, subject=subject))
-    return Stalls(shortfalls, tuple(actions))
+        problems.append(
+            Problem(
+                kind=EventKind.UNHEALTHY,
+                reason=Reason.STALLED,
+                subject=subject,
+                message=message,
+                detail=f"no progress since {shortfall.since:%Y-%m-%d %H:%M} UTC; {remedy}",
+                urgent=True,
+            )
+        )
+    return Stalls(shortfalls, tuple(problems))
 
 
 def _list_subjects(step: Act) -> set[str]:

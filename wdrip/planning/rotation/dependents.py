@@ -10,7 +10,7 @@ from wdrip.models.base.text import abbreviate_list
 from wdrip.models.change_state.rotation import Rotation, RotationAction, RotationPhase
 from wdrip.models.observation.cluster import MachineState, NodeState
 from wdrip.models.reconcile.dependents import Dependent, Dependents, NameList
-from wdrip.models.reconcile.memory import Obstacle
+from wdrip.models.reconcile.problem import Problem
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.topology import instance_of
 from wdrip.planning.rotation.machines import is_behind
@@ -54,13 +54,13 @@ def update_dependents(plane: ControlPlane) -> Dependents | None:
     )
 
 
-def rotation_blockers(plane: ControlPlane) -> list[Obstacle]:
+def rotation_blockers(plane: ControlPlane) -> list[Problem]:
     """Return warnings about the worker nodes that lack the current credentials, in any phase."""
     rotation = plane.record.rotation if plane.record else None
     if rotation is None:
         return []
     if not plane.nodes_readable:
-        return [one for one in plane.memory.obstacles if one.reason == Reason.CREDENTIALS_OUTDATED]
+        return [one for one in plane.memory.problems if one.reason == Reason.CREDENTIALS_OUTDATED]
     paused, unreachable, others = list[str](), list[str](), list[str]()
     for machine, node in _pair(plane.observation.machines, plane.nodes.values()):
         if machine.role == names.ROLE_WORKER and is_behind(rotation, machine, node):
@@ -77,7 +77,7 @@ def rotation_blockers(plane: ControlPlane) -> list[Obstacle]:
             (others, f"{effect}; wdrip keeps trying, see `wdrip get operations {plane.config.clusterid}`")
         )
     return [
-        Obstacle(
+        Problem(
             reason=Reason.CREDENTIALS_OUTDATED,
             message=f"the credentials of Node {abbreviate_list(group, 2)} are outdated; {remedy}",
         )

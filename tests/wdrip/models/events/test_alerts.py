@@ -4,8 +4,9 @@ from tests.receivers import T0, event
 from tests.wdrip.models.events.problems import DOWN, LOST, at
 from wdrip.models.base.event_kind import EventKind as Kind
 from wdrip.models.cluster.record import ClusterKey
-from wdrip.models.events.alerts import Alerts, Problem
+from wdrip.models.events.alerts import Alerts
 from wdrip.models.events.stream import MAX_UNSENT_BYTES, MAX_UNSTORED_BYTES, Delivery, EventStream, Published
+from wdrip.models.reconcile.problem import Problem
 
 APPROVAL = Problem(kind=Kind.APPROVAL_NEEDED, reason="QuorumLost", message="no quorum", urgent=True)
 MISSED = Problem(kind=Kind.BACKUPS_FAILING, reason="BackupMissed", message="1 missed")

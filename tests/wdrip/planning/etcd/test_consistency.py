@@ -6,6 +6,7 @@ import pytest
 
 from tests.world.planes import plane
 from tests.world.planned import PlannedCluster
+from tests.world.planners import plan_masters
 from wdrip.models.reconcile.decision import Act
 from wdrip.models.reconcile.members import DataHash, Health
 from wdrip.planning.backup.schedule import choose_backup_member
@@ -16,7 +17,6 @@ from wdrip.planning.etcd.consistency import (
     needs_comparison,
 )
 from wdrip.planning.facts.symptoms import UNREADY, refresh_memory, symptom
-from wdrip.planning.masters.scale import plan_masters
 
 
 @pytest.mark.parametrize(

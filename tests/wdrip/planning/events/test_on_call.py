@@ -10,7 +10,8 @@ from tests.wdrip.models.events.problems import DOWN, LOST, at
 from tests.wdrip.planning.events.streams import LINK, deliver, stream_of
 from wdrip.clients.notifications.formats import FORMATS
 from wdrip.models.base.event_kind import EventKind as Kind
-from wdrip.models.events.alerts import Alerts, Problem
+from wdrip.models.events.alerts import Alerts
+from wdrip.models.reconcile.problem import Problem
 from wdrip.planning.events.messages import compose, describe_event
 
 MINOR = Problem(kind=Kind.UNHEALTHY, reason="WriteRefused", message="a webhook refuses the status")

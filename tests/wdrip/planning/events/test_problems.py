@@ -10,10 +10,11 @@ from wdrip.models.api.conditions import Reason
 from wdrip.models.backup.health import BackupHealth
 from wdrip.models.base.event_kind import EventKind as Kind
 from wdrip.models.reconcile.memory import CertificateEnd, Memory
-from wdrip.planning.events.problems import list_problems, list_unknown
+from wdrip.planning.events.problems import list_notifications, list_unknown
 from wdrip.planning.facts.symptoms import refresh_memory
 from wdrip.planning.gates.pause import wait_for_annotation
 from wdrip.planning.reconcile.decide import decide
+from wdrip.planning.reconcile.verdict import list_problems
 
 GOOD = BackupHealth(ok=True, reason=Reason.BACKUP_RECENT, message="")
 
@@ -34,7 +35,7 @@ class Observer:
         self.memory = refresh_memory(self.memory, observed.observation).model_copy(update=remembered)
         found = plane(observed.observation, self.memory), decide(observed, self.memory, config()), backups
         self.unknown = list_unknown(*found)
-        return {problem.kind: problem for problem in list_problems(*found)}
+        return {problem.kind: problem for problem in list_notifications(list_problems(*found))}
 
 
 def test_a_healthy_cluster_has_no_problem_even_while_it_grows() -> None:

@@ -9,6 +9,7 @@ import pytest
 from tests.world.cluster import SimulatedCluster
 from tests.world.machines import Host, Node
 from tests.world.planes import plane, record
+from tests.world.planners import plan_pools
 from wdrip import names
 from wdrip.models.cluster.record import MachineRecord
 from wdrip.models.observation.cluster import Discovery, Observed
@@ -20,7 +21,6 @@ from wdrip.planning.facts.known_machines import retain_workers
 from wdrip.planning.facts.machine_inventory import LookupResult, MachineInventory
 from wdrip.planning.facts.symptoms import refresh_memory
 from wdrip.planning.gates.machine_guards import RETAG_AFTER
-from wdrip.planning.pools.scale import plan_pools
 from wdrip.planning.reconcile.decide import decide
 
 INTERVAL = timedelta(seconds=20)

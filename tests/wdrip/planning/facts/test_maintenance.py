@@ -141,7 +141,7 @@ def plan_at(now, *, days=300, size=(0.1, 0.1), requested=False, masters=3):
     )
     settings = Settings(maintenance_windows=[SATURDAYS], certificates_after=utc(now) if requested else None)
     plan = decide(Observed(observation=observation), memory, settings.apply_to(config()))
-    memory = memory.model_copy(update={"obstacles": plan.deferred})
+    memory = memory.model_copy(update={"problems": plan.deferred})
     return plan, masters_status(ControlPlane(observation, memory, config()), plan.masters)
 
 

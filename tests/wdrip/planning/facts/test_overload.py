@@ -7,6 +7,7 @@ import pytest
 from tests.world.load import ANSWERED, CALM, HTTP_ERROR, REFUSED, STARVED, TIMED_OUT, load_output
 from tests.world.planes import config, plane
 from tests.world.planned import NOW, RECORD, PlannedCluster
+from tests.world.planners import plan_healing, with_verdict
 from wdrip.models.api.conditions import ConditionType, Reason
 from wdrip.models.base.text import MAX_TEXT_LENGTH
 from wdrip.models.observation.cluster import Observed
@@ -22,7 +23,7 @@ from wdrip.planning.facts.overload import Verdict, judge_sample, list_overloaded
 from wdrip.planning.facts.symptoms import refresh_memory
 from wdrip.planning.gates.overload import wait_for_overload
 from wdrip.planning.masters.status import masters_status
-from wdrip.planning.reconcile.decide import decide, plan_healing
+from wdrip.planning.reconcile.decide import decide
 
 API = "kube-apiserver"
 STOPPED = STARVED | {API: ("T", 0, 0)}
@@ -153,7 +154,9 @@ def test_an_overload_from_a_clock_that_was_ahead_is_dropped(master):
 
 def test_the_condition_appears_when_the_overload_lasts(master):
     def find_condition():
-        conditions = masters_status(plane(master.seen, master.cluster.memory), Settled()).conditions
+        conditions = masters_status(
+            with_verdict(plane(master.seen, master.cluster.memory)), Settled()
+        ).conditions
         return next((one for one in conditions if one.type == ConditionType.CPU_SUFFICES), None)
 
     master.measure(STARVED)

@@ -14,12 +14,12 @@ from wdrip.models.config.maintenance import MaintenanceWindow
 from wdrip.models.reconcile.decision import Act, QuorumLost, Settled, Target
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.models.reconcile.system_events import SystemEvent, SystemEvents
-from wdrip.planning.events.problems import list_problems
 from wdrip.planning.facts.symptoms import refresh_memory
 from wdrip.planning.facts.system_events import cloud_blockers, must_read_events
 from wdrip.planning.gates.machine_guards import guard_step
 from wdrip.planning.healing.outage import plan_control_plane
 from wdrip.planning.masters.status import masters_status
+from wdrip.planning.reconcile.verdict import list_problems
 
 
 def announce(cluster, *hosts, hours=24, kind="SystemMaintenance.Reboot", status="Scheduled", error=""):
@@ -141,7 +141,7 @@ def locked(cluster, host, lock):
     observation = observation.model_copy(update={"machines": tuple(machines)})
     memory = refresh_memory(cluster.memory, observation)
     return plane(
-        observation, memory.model_copy(update={"obstacles": tuple(cloud_blockers(memory, observation))})
+        observation, memory.model_copy(update={"problems": tuple(cloud_blockers(memory, observation))})
     )
 
 

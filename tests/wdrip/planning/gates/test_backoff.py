@@ -7,6 +7,7 @@ import pytest
 
 from tests.world.planes import config, plane
 from tests.world.planned import RECORD, PlannedCluster
+from tests.world.planners import plan_healing
 from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.cluster import ApiRead
 from wdrip.models.reconcile.decision import Act, Target, Wait
@@ -14,7 +15,7 @@ from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.symptoms import refresh_memory
 from wdrip.planning.gates.backoff import MAX_PAUSE, MAX_REPEATS, Pacer, count_repeat, drop_finished_repeats
-from wdrip.planning.reconcile.decide import decide, plan_healing
+from wdrip.planning.reconcile.decide import decide
 
 DOWN = 'cannot delete node a: failed calling webhook "guard": context deadline exceeded'
 HOUR = timedelta(hours=1)

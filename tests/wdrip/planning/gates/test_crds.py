@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 from tests.wdrip.planning.pods_and_nodes import NOW
 from tests.wdrip.planning.pools.observations import DEFINED, a_pool, machine, seen
 from tests.world.planes import plane
+from tests.world.planners import plan_pool, plan_pools
 from wdrip.models.api.resources import MASTER_SET_CRD, NODE_POOL_CRD
 from wdrip.models.api.stored_objects import StoredObject, StoredObjects
 from wdrip.models.observation.cluster import ClusterObservation, CrdState, NodePoolState
@@ -20,7 +21,6 @@ from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.symptoms import refresh_memory
 from wdrip.planning.gates.crds import plan_crds
-from wdrip.planning.pools.scale import plan_pool, plan_pools
 from wdrip.planning.pools.shrink import confirm_removals
 
 MASTERS_CRD, POOLS_CRD = DEFINED

@@ -35,7 +35,7 @@ def paused(cluster):
     pause = Pause(since=cluster.now(), until=cluster.now(), reason="a new disk", by="li")
     memory = record_pauses(refresh_memory(cluster.memory, observation), observation, pause)
     return plane(
-        observation, memory.model_copy(update={"obstacles": tuple(pause_blockers(memory, observation))})
+        observation, memory.model_copy(update={"problems": tuple(pause_blockers(memory, observation))})
     )
 
 
@@ -54,5 +54,5 @@ def test_master_set_shows_the_pause_and_paused_nodes_and_stays_ready():
 def test_pause_in_the_middle_of_a_change_to_etcd_is_warned_of(masters, learner, warning):
     cluster = PlannedCluster.of(masters)
     list(cluster.members.values())[-1].learner = learner
-    warnings = [blocker.message for blocker in paused(cluster).memory.obstacles]
+    warnings = [blocker.message for blocker in paused(cluster).memory.problems]
     assert [warning in message for message in warnings] == ([True] if warning else [])

@@ -6,6 +6,7 @@ from tests.wdrip.planning.pods_and_nodes import NOW
 from tests.wdrip.planning.pools.observations import ZONES, a_pool, attempt, machine, ready, seen
 from tests.world.planes import config, plane, record
 from tests.world.planned import PlannedCluster
+from tests.world.planners import plan_masters, plan_pool
 from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.cluster import Discovery
 from wdrip.models.observation.workload import PoolObservation
@@ -15,8 +16,6 @@ from wdrip.models.reconcile.memory import Memory, Outcome, PoolMemory, Stall
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.gates.machine_guards import guard_step
-from wdrip.planning.masters.scale import plan_masters
-from wdrip.planning.pools.scale import plan_pool
 
 PAUSED, OUTDATED = machine(1), machine(2).model_copy(update={"spec": "old.old"})
 STRATEGY = {"maxSurge": 0, "maxUnavailable": 2}

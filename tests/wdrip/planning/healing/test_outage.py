@@ -5,12 +5,12 @@ import pytest
 from tests.wdrip.planning.healing_helpers import ORDER, assert_converges, remediations
 from tests.world.planes import plane
 from tests.world.planned import PlannedCluster
+from tests.world.planners import plan_healing
 from wdrip.models.reconcile.decision import Act, QuorumLost, Settled, Wait
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.symptoms import refresh_memory
-from wdrip.planning.reconcile.decide import plan_healing
 
 
 @pytest.mark.parametrize("masters", [1, 2, 3, 5])

@@ -7,6 +7,7 @@ import pytest
 from tests.wdrip.planning.pods_and_nodes import NOW
 from tests.wdrip.planning.pools.observations import ZONES, a_pool, attempt, machine, ready, removed, seen
 from tests.world.planes import plane
+from tests.world.planners import heal_workers, plan_pool
 from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.workload import NodeLoad, PoolObservation
 from wdrip.models.reconcile.decision import Act, Settled
@@ -16,8 +17,7 @@ from wdrip.models.reconcile.memory import Memory, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.symptoms import refresh_memory
 from wdrip.planning.gates.pause import record_pauses
-from wdrip.planning.healing.workers import heal_workers, record_held
-from wdrip.planning.pools.scale import plan_pool
+from wdrip.planning.healing.workers import record_held
 
 POOL = a_pool(1, infra={"dataDisks": [{"size": "40G", "type": "cloud_essd", "mountPath": "/mnt/data"}]})
 DAMAGED, STAND_IN = (machine(number).model_copy(update={"data_disks": 1}) for number in (1, 2))

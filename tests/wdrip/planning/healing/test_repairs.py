@@ -30,7 +30,9 @@ def refuse(cluster: LeasedCluster, step: StepKind, monkeypatch: pytest.MonkeyPat
 
 
 def serious(cluster: LeasedCluster) -> list[str]:
-    return [problem.reason for problem in find_problems(cluster.looked, cluster.memory) if problem.serious]
+    return [
+        problem.reason for problem in find_problems(cluster.looked, cluster.memory) if problem.is_unhealthy
+    ]
 
 
 def assert_names_the_webhook(condition: tuple[str, str, str] | None, reason: str) -> None:

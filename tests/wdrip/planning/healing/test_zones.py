@@ -8,10 +8,10 @@ import pytest
 from tests.world.machines import ZONES, Host
 from tests.world.planes import plane
 from tests.world.planned import PlannedCluster
+from tests.world.planners import plan_pools
 from wdrip.models.reconcile.decision import Act, Settled, Wait
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.circuit_breakers import CONFIRM_GONE_AFTER
-from wdrip.planning.pools.scale import plan_pools
 
 DISRUPTED = ZONES[0]
 

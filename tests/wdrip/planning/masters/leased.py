@@ -6,6 +6,7 @@ from datetime import datetime, timedelta
 from tests.world.machines import Host
 from tests.world.planes import plane
 from tests.world.planned import RECORD, PlannedCluster
+from tests.world.planners import with_verdict
 from wdrip.models.observation.cluster import LEADER_LEASES, ClusterObservation, NodeState
 from wdrip.models.reconcile.decision import Act, QuorumLost, Settled, Wait
 from wdrip.models.reconcile.members import Health
@@ -77,7 +78,9 @@ class LeasedCluster(PlannedCluster):
     def condition(self, kind: str) -> tuple[str, str, str] | None:
         """Status, reason and message of the MasterSet's condition after another pass."""
         self.decide()
-        status = masters_status(plane(self.looked, self.memory), self.verdict.masters)
+        status = masters_status(
+            with_verdict(plane(self.looked, self.memory), self.verdict), self.verdict.masters
+        )
         return next(((c.status, c.reason, c.message) for c in status.conditions if c.type == kind), None)
 
 

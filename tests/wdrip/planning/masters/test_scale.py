@@ -10,6 +10,7 @@ from tests.wdrip.planning.healing_helpers import assert_converges
 from tests.world.machines import ZONES
 from tests.world.planes import plane
 from tests.world.planned import PlannedCluster
+from tests.world.planners import plan_masters
 from wdrip.models.observation.cluster import MasterSetState
 from wdrip.models.reconcile.decision import Act, Settled, Wait
 from wdrip.models.reconcile.master_replicas import check_replicas
@@ -18,7 +19,6 @@ from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.symptoms import refresh_memory
 from wdrip.planning.masters.backup_first import SHORT_BACKUP_SECONDS
-from wdrip.planning.masters.scale import plan_masters
 
 SIZES = range(1, 8)
 

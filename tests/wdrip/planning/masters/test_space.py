@@ -4,6 +4,7 @@ from datetime import timedelta
 
 import pytest
 
+from tests.activities.change.planned import Plan
 from tests.world.planes import config
 from tests.world.planned import PlannedCluster
 from wdrip.models.observation.cluster import ApiRead, Observed
@@ -12,7 +13,7 @@ from wdrip.models.reconcile.members import EtcdMember
 from wdrip.models.reconcile.memory import Attempt, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.etcd.space import describe_database_size
-from wdrip.planning.reconcile.decide import Plan, decide
+from wdrip.planning.reconcile.decide import decide
 
 GIB = 1024**3
 

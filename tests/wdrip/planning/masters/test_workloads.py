@@ -5,6 +5,7 @@ from datetime import timedelta
 
 import pytest
 
+from tests.activities.change.planned import Plan
 from tests.wdrip.planning.change.clusters import cluster, upgrade
 from tests.wdrip.planning.healing_helpers import assert_converges
 from tests.world.effects import Effects
@@ -20,7 +21,7 @@ from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.models.reconcile.system_events import SystemEvent, SystemEvents
 from wdrip.planning.facts.symptoms import refresh_memory
 from wdrip.planning.masters.held import make_hold_tag
-from wdrip.planning.reconcile.decide import Plan, decide
+from wdrip.planning.reconcile.decide import decide
 
 DATA = NodeData(volumes=(LocalVolume(name="pv-1", claim="shop/data", pods=("shop/db-0",)),))
 UNKNOWN = NodeData(unknown="cannot list the volumes")
@@ -90,7 +91,8 @@ def start(masters: int, data: NodeData | None = None) -> tuple[Masters, Host]:
 
 
 def list_held(plan: Plan) -> set[str]:
-    return {wait.subject for wait in plan.waits if wait.reason_code == Reason.MACHINE_HELD}
+    waits = (finding.decision for finding in plan.findings if finding.decision.kind == "wait")
+    return {wait.subject for wait in waits if wait.reason_code == Reason.MACHINE_HELD}
 
 
 planned = pytest.mark.parametrize("begin", [Masters.begin_upgrade, Masters.announce_maintenance])

@@ -5,6 +5,7 @@ import pytest
 from tests.wdrip.planning.change.clusters import cluster
 from tests.wdrip.planning.pools.observations import ZONES, a_pool, machine, removed, seen
 from tests.world.networks import config_with
+from tests.world.planners import plan_pool
 from wdrip.errors import InvalidInput
 from wdrip.models.api.conditions import Reason
 from wdrip.models.api.node_pool import NodePoolSpec
@@ -13,7 +14,6 @@ from wdrip.models.observation.workload import PoolObservation
 from wdrip.models.reconcile.decision import Wait
 from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.facts.control_plane import ControlPlane
-from wdrip.planning.pools.scale import plan_pool
 from wdrip.planning.pools.spec import find_spec_problems, find_tag_count_problems
 
 ESSD = {"size": "40G", "type": "cloud_essd"}

@@ -19,6 +19,7 @@ from tests.wdrip.planning.pools.observations import (
     removed,
     seen,
 )
+from tests.world.planners import heal_workers, plan_pool
 from wdrip.errors import InvalidInput
 from wdrip.models.api.conditions import Reason
 from wdrip.models.api.stored_objects import StoredObjects
@@ -37,11 +38,10 @@ from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.machine_inventory import LookupResult, MachineInventory
 from wdrip.planning.facts.symptoms import refresh_memory
 from wdrip.planning.gates.machine_guards import plan_tags
-from wdrip.planning.healing.workers import heal_workers, record_held
+from wdrip.planning.healing.workers import record_held
 from wdrip.planning.pools.autoscaler.plan import plan_autoscaling
 from wdrip.planning.pools.autoscaler.template import GPU
 from wdrip.planning.pools.machines import classify_machines
-from wdrip.planning.pools.scale import plan_pool
 from wdrip.planning.pools.shrink import list_held
 from wdrip.planning.recovery.settings import merge_settings
 

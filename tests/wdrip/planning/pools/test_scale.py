@@ -22,6 +22,7 @@ from tests.wdrip.planning.pools.observations import (
     seen,
 )
 from tests.world.planes import plane
+from tests.world.planners import plan_pool, plan_pools
 from wdrip.models.observation.cluster import (
     Discovery,
     MachineState,
@@ -36,7 +37,6 @@ from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.pools.backoff import why_unavailable, why_zonal_launch_failed, why_zone_is_unavailable
 from wdrip.planning.pools.grow import MAX_LAUNCHES
 from wdrip.planning.pools.machines import classify_machines
-from wdrip.planning.pools.scale import plan_pool, plan_pools
 from wdrip.planning.pools.shrink import MAX_REMOVALS, confirm_removals
 
 

@@ -7,6 +7,7 @@ import pytest
 from tests.wdrip.planning.pods_and_nodes import NOW, ago, budget, pod
 from tests.wdrip.planning.pools.observations import ZONES, a_pool, attempt, grow_failed, machine, ready, seen
 from tests.world.planes import plane
+from tests.world.planners import plan_pool
 from wdrip.models.api.node_pool import Condition, DrainPolicy, NodePoolStatus, PoolPhase
 from wdrip.models.observation.cluster import MachineState, NodePoolState
 from wdrip.models.observation.workload import PoolObservation, ScalingDecision
@@ -14,7 +15,6 @@ from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.pools.drain import plan_drain
-from wdrip.planning.pools.scale import plan_pool
 from wdrip.planning.pools.status import pool_status
 
 BLOCKED = attempt(

@@ -5,6 +5,7 @@ import pytest
 from tests.wdrip.planning.pods_and_nodes import NOW, ago, node, pod
 from tests.wdrip.planning.pools.observations import ZONES, a_pool, attempt, grow_failed, machine, seen
 from tests.world.planes import config, record
+from tests.world.planners import plan_pool
 from wdrip.models.base.refusal import Refusal, RefuserKind
 from wdrip.models.observation.workload import (
     HOSTNAME,
@@ -21,7 +22,6 @@ from wdrip.models.reconcile.memory import KnownMachine, Memory, Outcome, PoolMem
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.pools.disk_zones import simulate_move
-from wdrip.planning.pools.scale import plan_pool
 from wdrip.planning.pools.spare_nodes import find_spare_nodes, find_surplus_nodes
 from wdrip.planning.workloads.volumes import VolumeLocations
 

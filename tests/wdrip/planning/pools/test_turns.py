@@ -8,6 +8,7 @@ import pytest
 from tests.wdrip.planning.pods_and_nodes import NOW, ago
 from tests.wdrip.planning.pools.observations import ZONES, a_pool, attempt, machine, ready, removed, seen
 from tests.world.planes import plane
+from tests.world.planners import plan_pools
 from wdrip.models.api.node_pool import DrainPolicy
 from wdrip.models.observation.workload import PoolObservation
 from wdrip.models.reconcile.decision import Act, Target
@@ -15,8 +16,8 @@ from wdrip.models.reconcile.memory import Memory, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.pools.drain import drain_start_time
 from wdrip.planning.pools.machines import classify_machines
-from wdrip.planning.pools.scale import DRAIN_TIME_SLICE, plan_pools, why_drain_is_preempted
 from wdrip.planning.pools.status import pool_status
+from wdrip.planning.pools.turns import DRAIN_TIME_SLICE, why_drain_is_preempted
 
 OF_A, OF_B = machine(1, "a"), machine(2, "b")
 DRAIN = Act(step=StepKind.SHRINK_POOL, target=Target(node_pool="a", instance_ids=("i-1",)), reason="a test")

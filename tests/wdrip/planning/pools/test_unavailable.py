@@ -7,6 +7,7 @@ import pytest
 from tests.wdrip.planning.pods_and_nodes import NOW
 from tests.wdrip.planning.pools.observations import ZONES, a_pool, machine, ready, seen
 from tests.world.planes import config, record
+from tests.world.planners import plan_pool
 from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.workload import PoolObservation
 from wdrip.models.reconcile.decision import Act
@@ -14,7 +15,6 @@ from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Attempt, Memory, Outcome, PoolMemory, pool_group
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.control_plane import ControlPlane
-from wdrip.planning.pools.scale import plan_pool
 
 FIRST, SECOND = (machine(number).model_copy(update={"spec": "old.old"}) for number in (1, 2))
 

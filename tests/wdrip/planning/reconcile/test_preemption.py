@@ -5,13 +5,15 @@ from collections.abc import Callable
 import pytest
 
 from tests.world.machines import Host
-from tests.world.planes import plane
+from tests.world.planes import config, plane
 from tests.world.planned import PlannedCluster
+from wdrip.models.observation.cluster import Observed
 from wdrip.models.reconcile.decision import Act, Target
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.remediation import CONFIRM_AFTER, UNHEALTHY_AFTER
 from wdrip.planning.facts.symptoms import refresh_memory
-from wdrip.planning.reconcile.decide import why_preempted
+from wdrip.planning.reconcile.decide import decide
+from wdrip.planning.reconcile.preemption import why_preempted
 
 OF_MASTERS = [
     StepKind.LAUNCH_MASTER,
@@ -33,13 +35,17 @@ def running(step: StepKind, *machines: Host) -> Act:
     )
 
 
+def why(seen, memory, step: Act) -> str:
+    return why_preempted(plane(seen, memory), decide(Observed(observation=seen), memory, config()), step)
+
+
 def preemption_reason(cluster: PlannedCluster, step: Act) -> str:
     """Observe during a step until a symptom counts, and return why the step is preempted."""
     for _ in range(3):
         seen = cluster.look()
         cluster.memory = refresh_memory(cluster.memory, seen)
         cluster.advance(2 * UNHEALTHY_AFTER)
-    return why_preempted(plane(seen, cluster.memory), step)
+    return why(seen, cluster.memory, step)
 
 
 def lose_two(cluster: PlannedCluster) -> None:
@@ -94,7 +100,7 @@ def test_transient_problem_preempts_nothing() -> None:
     stop_two(cluster)
     cluster.advance(CONFIRM_AFTER / 2)
     seen = cluster.look()
-    assert not why_preempted(plane(seen, refresh_memory(cluster.memory, seen)), running(StepKind.JOIN_ETCD))
+    assert not why(seen, refresh_memory(cluster.memory, seen), running(StepKind.JOIN_ETCD))
 
 
 def test_steps_own_machines_do_not_preempt_it() -> None:

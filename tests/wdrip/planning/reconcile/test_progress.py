@@ -6,7 +6,8 @@ import pytest
 
 from wdrip.models.reconcile.decision import Wait
 from wdrip.models.reconcile.shortfall import Shortfall
-from wdrip.planning.reconcile.gaps import MASTER_SET, Gap
+from wdrip.planning.reconcile.findings import MASTER_SET
+from wdrip.planning.reconcile.gaps import Gap
 from wdrip.planning.reconcile.stalls import _update
 
 BEGIN = datetime(2026, 3, 1, 12, 0, tzinfo=UTC)

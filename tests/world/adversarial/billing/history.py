@@ -17,8 +17,8 @@ from tests.world.adversarial.neighbours.timeline import WorkerKilled
 from tests.world.adversarial.workloads.history import WorkloadStage
 from tests.world.adversarial.workloads.rules import WorkloadJudge
 from tests.world.machines import Host
-from wdrip.models.events.alerts import Problem
 from wdrip.models.reconcile.decision import Act
+from wdrip.models.reconcile.problem import Problem
 from wdrip.models.reconcile.step_kind import StepKind
 from workflows.cluster.reclaims import REPLACE_DEADLINE, make_reclaim_attempts
 

@@ -97,8 +97,8 @@ def test_default_rollout_leaves_a_subscription_alone_until_it_is_converted() -> 
         stage.loop.stalls.outdated = lambda: [one.id for one in stage.outdated() if not one.subscribed_until]
         settle(stage, Converts(0, 1), EditsPool(100))
         assert (stage.outdated(), held(stage), len(stage.cluster.bought)) == ([first], [], 1)
-        (warning,) = (one for one in stage.loop.memory.obstacles if "outdated" in one.message)
-        assert (warning.reason, warning.serious) == (Reason.SUBSCRIBED, False)
+        (warning,) = (one for one in stage.loop.memory.problems if "outdated" in one.message)
+        assert (warning.reason, warning.is_unhealthy) == (Reason.SUBSCRIBED, False)
         assert first.id in warning.message
         first.subscribed_until = None
         stage.run(2 * A_WHILE)

@@ -278,7 +278,7 @@ class SharedStage(Stage):
         """Return what users can read now: in `wdrip status`, and in the status of MasterSet and NodePools."""
         cluster, decision = self.cluster, self.loop.decision
         statuses = [cluster.masters_status, *(pool.get("status") for pool in cluster.pool_objects.values())]
-        blockers = [blocker.message for blocker in self.loop.memory.obstacles]
+        blockers = [blocker.message for blocker in self.loop.memory.problems]
         waits = decision.reason if isinstance(decision, Wait) else ""
         return "\n".join([waits, *blockers, json.dumps(statuses, indent=1)])
 

@@ -56,7 +56,6 @@ from wdrip.clients.errors import ForbiddenError, classify, extract_refusal
 from wdrip.errors import PermanentError
 from wdrip.models.base.refusal import describe_failure, find_refusal
 from wdrip.models.base.text import truncate
-from wdrip.models.reconcile.decision import Settled
 from wdrip.models.reconcile.step_kind import StepKind
 
 HOUR, MINUTE = timedelta(hours=1), timedelta(minutes=1)
@@ -458,7 +457,7 @@ def test_machines_whose_joins_an_outage_interrupts_are_replaced_once(start) -> N
 
 
 def test_the_judge_demands_healing_beside_a_startup_taint(start, monkeypatch) -> None:
-    monkeypatch.setattr("wdrip.planning.reconcile.decide.heal_workers", lambda *_: Settled())
+    monkeypatch.setattr("wdrip.planning.reconcile.decide.heal_workers", lambda *_: [])
     stage = start(1, 3, manifest=autoscaled(0, 0))
     stage.happen([TaintStays(0, CILIUM), Jobs(0, 1), Breaks(900, 1, StepKind.RESTART_SERVICES)])
     with pytest.raises(RuleBroken, match="not done: heal"):

@@ -62,11 +62,12 @@ def node_state(
 ) -> NodeState:
     """Convert a Node. `lease_renewed` is when its lease was last renewed, or None if that was not read.
 
-    Without `manages_pod_network`, a Node that lacks only its pod network counts as ready.
+    Without `manages_pod_network`, see `NodeState.lacks_network`.
     """
     condition = find_condition(node, "Ready")
     ready = _HEALTH.get(condition.get("status", ""), Health.UNKNOWN)
-    if not manages_pod_network and _NETWORK_NOT_READY.match(condition.get("message") or ""):
+    lacks_network = not manages_pod_network and bool(_NETWORK_NOT_READY.match(condition.get("message") or ""))
+    if lacks_network:
         ready = Health.HEALTHY
     labels = node["metadata"].get("labels") or {}
     cordon = _find_wdrip_cordon(node)
@@ -76,6 +77,7 @@ def node_state(
         name=node["metadata"]["name"],
         ready=ready,
         not_ready="" if ready is Health.HEALTHY else condition.get("message", ""),
+        lacks_network=lacks_network,
         ready_changed=parse_time(condition.get("lastTransitionTime")),
         unschedulable=bool(node.get("spec", {}).get("unschedulable")),
         cordoned_by_wdrip=bool(cordon),

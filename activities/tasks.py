@@ -22,9 +22,9 @@ from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.network import Network
 from wdrip.models.observation.addon import AddonHealth
 from wdrip.models.package import PackageEntry
+from wdrip.models.reconcile.attempt import Attempt
 from wdrip.models.reconcile.decision import Act, QuorumLost, Wait
 from wdrip.models.reconcile.local_data import Mount
-from wdrip.models.reconcile.memory import Attempt
 from wdrip.models.recovery.last_changes import LastChanges
 from wdrip.models.recovery.plan import RecoverRequest, RecoveryPlan, Stage
 

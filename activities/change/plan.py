@@ -65,7 +65,7 @@ class ChangePlanning(ActivityGroup):
         require_well_formed(request)
         memory = read_memory(clients, task.cluster).memory
         in_service = machines_in_service(clients.ecs(record.provider), record)
-        machines = [machine for machine in in_service if machine.instance_id not in memory.held]
+        machines = [machine for machine in in_service if not memory.machine(machine.instance_id).held]
         if request.rotate:
             return with_plan_digest(
                 plan_rotation_request(clients, record, request.rotate, in_service), record

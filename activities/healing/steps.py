@@ -48,7 +48,7 @@ from wdrip.errors import PermanentError, TemporaryError, WdripError
 from wdrip.models.api.node_pool import DrainPolicy, NodePoolSpec
 from wdrip.models.cluster.digests import tag_with_new_disk
 from wdrip.models.observation.cluster import MachineState
-from wdrip.models.reconcile.memory import Outcome
+from wdrip.models.reconcile.attempt import Outcome
 from wdrip.nodes.operations import lacks_kubelet_certificate, renew_certificates, restart_services
 from wdrip.planning.pools.drain import DrainOutcome
 

@@ -57,4 +57,4 @@ def _may_have_joined(clients: Clients, record: ClusterRecord, machine: MachineSt
         loaded = read_memory(clients, record.key)
     except WdripError:
         return True
-    return loaded.document is None or machine.instance_id in loaded.memory.joined
+    return loaded.document is None or loaded.memory.machine(machine.instance_id).joined

@@ -106,7 +106,9 @@ def read_cluster_data(
     data = {}
     for node in nodes:
         found = locations.find_data(node, pods.get(node, ()), memory.local_data.get(node, ()))
-        data[node] = LOST_VOLUMES if not found.volumes and instance_of(node) in memory.lost_volumes else found
+        data[node] = (
+            LOST_VOLUMES if not found.volumes and memory.machine(instance_of(node)).lost_volumes else found
+        )
     return data
 
 

@@ -9,7 +9,7 @@ from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.clients.kubernetes.objects.custom_resources import node_pool_state
 from wdrip.errors import WdripError
 from wdrip.models.observation.cluster import NodePoolState
-from wdrip.models.reconcile.memory import PoolMemory
+from wdrip.models.reconcile.pool_memory import PoolMemory
 from wdrip.planning.pools.accepted import for_new_machines
 
 

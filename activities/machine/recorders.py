@@ -116,7 +116,7 @@ class Recorders:
     def _find_joining(self) -> set[str]:
         """Return the instance ids of the machines that a reconcile pass has seen, but never with a Node."""
         memory = read_memory(self._clients, self._record.key).memory
-        return memory.machines.keys() - memory.joined
+        return memory.select(lambda known: not known.joined)
 
     def _install(self, state: RecorderState, masters: Collection[str]) -> None:
         """Install the service on the masters that lack its current version, and note that in `state`."""

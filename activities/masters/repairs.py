@@ -17,7 +17,7 @@ from wdrip.errors import PermanentError
 from wdrip.models.cluster.digests import made_from
 from wdrip.models.cluster.record import ClusterRecord, MachineRecord
 from wdrip.models.observation.cluster import LEADER_LEASES
-from wdrip.models.reconcile.memory import Attempt
+from wdrip.models.reconcile.attempt import Attempt
 from wdrip.nodes import repair_operations as operations
 from wdrip.nodes.kubeadm import init_config
 

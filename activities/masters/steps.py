@@ -33,7 +33,8 @@ from wdrip.clients.kubernetes.objects.addons import addon_pod, deployment_addon
 from wdrip.errors import PermanentError, TemporaryError, WdripError
 from wdrip.models.cluster.digests import DesiredSpecs
 from wdrip.models.cluster.record import ClusterRecord
-from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
+from wdrip.models.reconcile.attempt import Attempt, Outcome
+from wdrip.models.reconcile.memory import Memory
 from wdrip.nodes import change_operations, operations
 from wdrip.nodes import etcd_operations as etcd
 from wdrip.nodes.change_operations import stop_api_server

@@ -190,7 +190,8 @@ def _observe_api_and_etcd(
     # After a split brain, query every master, because each knows only its own side.
     ids_to_query = [machine.instance_id for machine in machines] if memory.split else certificates_due
     ecs = clients.ecs(record.provider)
-    query_etcd = partial(query_masters, ecs, machines, ids_to_query, memory.joined, overload=overload)
+    joined = memory.select(lambda known: known.joined)
+    query_etcd = partial(query_masters, ecs, machines, ids_to_query, joined, overload=overload)
     query_api = partial(_observe_api_with_time, clients, record, machines, memory, bool(overload.overloaded))
     if must_query_masters(memory, clock.now()) or has_joining_master(memory, machines):
         # In parallel, because each may wait for a response that never comes.

@@ -105,7 +105,8 @@ def _read_groups(
     # A snapshot of etcd that is older than a Node lacks that Node's volumes too.
     # Whether a user has deleted the Node instead is decided later in the pass.
     memory = plane.memory
-    empty, unseen = set(memory.empty_machines), set(memory.unseen_since_recovery)
+    empty = memory.select(lambda known: known.empty)
+    unseen = memory.select(lambda known: known.unseen_since_recovery)
     unproven = (name for name in data if name not in plane.nodes or instance_of(name) in unseen)
     suspected = (name for name in unproven if locations.has_local_volumes or memory.local_data.get(name))
     lost = [name for name in suspected if instance_of(name) not in empty and not data[name].volumes]

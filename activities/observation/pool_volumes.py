@@ -21,8 +21,9 @@ from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import NodePoolState, Observed
 from wdrip.models.observation.workload import BudgetState, PoolObservation, VolumeState, Workload
 from wdrip.models.reconcile.local_data import NodeData
-from wdrip.models.reconcile.memory import Memory, PoolMemory
+from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.pool_facts import SpotVolumes
+from wdrip.models.reconcile.pool_memory import PoolMemory
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.pools import disk_zones
 from wdrip.planning.pools.accepted import for_new_machines
@@ -46,7 +47,7 @@ def with_pool_volumes(
             lambda: stack.enter_context(cluster_api(clients, record)), plane, node_labels(record)
         )
         for pool in plane.observation.node_pools or ():
-            before = (memory.pools or {}).get(pool.name, PoolMemory())
+            before = memory.pool(pool.name)
             spot_volumes = reader.read_spot_volumes(pool.name, before.spot_volumes)
             facts = observed.pools[pool.name].model_copy(update={"spot_volumes": spot_volumes})
             pools[pool.name] = reader.with_disk_zones(pool, before, facts)

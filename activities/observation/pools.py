@@ -14,7 +14,8 @@ from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.observation.cluster import ApiRead, ClusterObservation, MachineState, NodePoolState
 from wdrip.models.observation.workload import REGION, NodeCapacity, NodeLoad, PoolObservation, Workload
-from wdrip.models.reconcile.memory import Memory, PoolMemory
+from wdrip.models.reconcile.memory import Memory
+from wdrip.models.reconcile.pool_memory import PoolMemory
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.pools.accepted import accept, is_valid
 from wdrip.planning.pools.autoscaler.startup import find_newest_schedulable
@@ -83,7 +84,7 @@ def _observe_pool(
 ) -> PoolObservation:
     """Return the facts about one pool. nodes: all Nodes of the cluster."""
     now = plane.observation.at
-    previous = (plane.memory.pools or {}).get(pool.name, PoolMemory())
+    previous = plane.memory.pool(pool.name)
     type_id, gpus, refusal = _choose_instance_type(ecs, plane, pool, previous)
     accepted = previous.accepted
     is_refused = bool(refusal) or not is_valid(pool, plane.config)

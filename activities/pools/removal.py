@@ -40,9 +40,9 @@ from wdrip.errors import InvalidInput, PermanentError, TakenOverError, Temporary
 from wdrip.models.cluster.digests import reserves_resources
 from wdrip.models.observation.cluster import ClusterObservation, MachineState, NodePoolState
 from wdrip.models.observation.workload import INSTANCE_TYPE, SCALE_DOWN_DISABLED, NodeCapacity, Workload
+from wdrip.models.reconcile.attempt import Attempt, Outcome
 from wdrip.models.reconcile.cause import Cause
 from wdrip.models.reconcile.members import Health
-from wdrip.models.reconcile.memory import Attempt, Outcome
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.topology import instance_of
 from wdrip.planning.pools.autoscaler.scale_down import why_unsafe_to_evict

@@ -51,8 +51,8 @@ from wdrip.models.cluster.digests import tag_with_new_disk, worker_tag
 from wdrip.models.cluster.record import InfrastructureOutputs
 from wdrip.models.observation.cluster import MachineState, NodePoolState
 from wdrip.models.observation.workload import SPOT_STRATEGY
+from wdrip.models.reconcile.attempt import Attempt, Outcome, Resize, pool_group
 from wdrip.models.reconcile.decision import Launch
-from wdrip.models.reconcile.memory import Attempt, Outcome, Resize, pool_group
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.pools.batch import Batch
 from wdrip.planning.pools.grow import MAX_LAUNCHES

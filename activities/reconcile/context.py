@@ -29,13 +29,8 @@ from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.credentials import forget_denied_attempts
 from wdrip.planning.facts.known_machines import retain_workers
 from wdrip.planning.facts.local_data import add_mounts, mark_forgotten, mark_restored
-from wdrip.planning.facts.symptoms import refresh_memory
-from wdrip.planning.gates.pause import record_pauses
-from wdrip.planning.healing.lost_nodes import record_lost_nodes
-from wdrip.planning.healing.workers import record_held
 from wdrip.planning.pools.autoscaler.plan import record_scaling
-from wdrip.planning.pools.baseline import record_baselines
-from wdrip.planning.rotation.dependents import update_dependents
+from wdrip.planning.reconcile.update import update_memory
 
 Task = PassTask | StepWatchTask
 
@@ -215,7 +210,8 @@ def begin_pass(access: Access, task: Task) -> PassContext:
         observation = observation.model_copy(update={"bucket_reachable": False})
         observed = observed.model_copy(update={"observation": observation})
     previous = forget_denied_attempts(previous, access.credentials(record), observation.at)
-    memory = _update_memory(previous, observed, record, task)
+    pause = _find_pause(task, record, observation.at)
+    memory = update_memory(previous, observed, record, pause, is_recovering=bool(task.unwritten))
     objects, stored = _store_objects(access, record, observed, task, notes)
     return PassContext(access, task, record, loaded, previous, observed, memory, objects, stored, notes)
 
@@ -260,22 +256,6 @@ def _list_older_nodes(record: ClusterRecord, observation: ClusterObservation, fo
     if forget is not Forget.NOTHING:
         machines = [one for one in machines if forget is Forget.MASTERS and one.role != names.ROLE_MASTER]
     return [*(one.node_name for one in machines), *(one.node_name for one in observation.retired)]
-
-
-def _update_memory(previous: Memory, observed: Observed, record: ClusterRecord, task: Task) -> Memory:
-    """Return the memory with the observation's symptoms, pauses and held machines."""
-    observation = observed.observation
-    memory = refresh_memory(previous, observation, observed.pools, record.config.node_setup.extra_time)
-    if task.unwritten:
-        # A recovery has not written the requested size to the restored MasterSet yet. Forget the number of
-        # masters reached so far, or that size would look like a scale-up.
-        memory = memory.model_copy(update={"masters_reached": 0})
-    memory = record_baselines(memory, previous, observed, record, is_recovering=bool(task.unwritten))
-    memory = record_pauses(memory, observation, _find_pause(task, record, observation.at))
-    memory = record_lost_nodes(ControlPlane(observation, memory, record.config, record))
-    memory = record_held(ControlPlane(observation, memory, record.config, record))
-    plane = ControlPlane(observation, memory, record.config, record)
-    return memory.model_copy(update={"dependents": update_dependents(plane)})
 
 
 def _find_pause(task: Task, record: ClusterRecord, now: datetime) -> Pause | None:

@@ -29,7 +29,8 @@ from wdrip.models.events.event import Event
 from wdrip.models.observation.addon import AddonHealth
 from wdrip.models.observation.cluster import Observed
 from wdrip.models.observation.workload import PoolObservation, ScalingDecision
-from wdrip.models.reconcile.memory import MASTERS, Attempt, Memory, pool_group
+from wdrip.models.reconcile.attempt import MASTERS, Attempt, pool_group
+from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.change.sequencer import change_conditions
 from wdrip.planning.etcd.space import describe_database_size
 from wdrip.planning.facts.blockers import (

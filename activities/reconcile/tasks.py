@@ -11,10 +11,11 @@ from wdrip.models.base.workflow_state import Compact
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord, MachineRecord
 from wdrip.models.events.event import Event
 from wdrip.models.observation.addon import AddonHealth
+from wdrip.models.reconcile.attempt import Attempt
 from wdrip.models.reconcile.decision import Act, Decision
 from wdrip.models.reconcile.local_data import Mount
 from wdrip.models.reconcile.members import Health
-from wdrip.models.reconcile.memory import Attempt, Memory
+from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.pause import Pause
 from wdrip.models.reconcile.problem import Problem
 

@@ -45,7 +45,7 @@ def read_protected_data(
     remaining = []
     for machine in machines:
         data = without_volumes(found[machine.node_name], plan.consented_volumes.get(machine.instance_id, ()))
-        has_never_joined = machine.instance_id in memory.machines.keys() - memory.joined
+        has_never_joined = machine.instance_id in memory.select(lambda known: not known.joined)
         # The check before the deletion reads the recovered cluster, and holds the machine if that fails.
         if has_never_joined or shows_all_data(plan, machine.created):
             data = data.model_copy(update={"unknown": ""})

@@ -15,9 +15,9 @@ from activities.tasks import StepResult, StepTask
 from wdrip.clients.errors import QuotaExceededError, extract_refusal
 from wdrip.errors import OutdatedError, PermanentError, SetupFailedError, StalledError, WdripError
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord
+from wdrip.models.reconcile.attempt import Attempt, Outcome
 from wdrip.models.reconcile.cause import Cause
 from wdrip.models.reconcile.decision import Act
-from wdrip.models.reconcile.memory import Attempt, Outcome
 
 MAX_DECISION_AGE = timedelta(minutes=2)
 """A destructive step does not start on an observation older than this."""

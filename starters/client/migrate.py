@@ -32,7 +32,8 @@ from wdrip.models.cluster.requests import DeleteRequest, ScaleRequest
 from wdrip.models.events.event import Event
 from wdrip.models.events.stream import EventStream
 from wdrip.models.migrations.memory import migrate_memory
-from wdrip.models.reconcile.memory import Memory, Outcome, latest_attempts
+from wdrip.models.reconcile.attempt import Outcome, latest_attempts
+from wdrip.models.reconcile.memory import Memory
 from workflows.cluster.state import MAX_ATTEMPTS, ClusterState, MachinesToRetire, ReconcileState
 
 _RECORD_ACTIVITIES = frozenset({"claim_name", "save_record"})

@@ -15,7 +15,7 @@ from wdrip.models.cluster.operation import Operation, Operations
 from wdrip.models.cluster.record import ClusterRecord, Phase
 from wdrip.models.config.provider import WdripConfig
 from wdrip.models.events.event import Event
-from wdrip.models.reconcile.memory import Outcome
+from wdrip.models.reconcile.attempt import Outcome
 from wdrip.store.history import find_latest_uid, read_history
 
 if TYPE_CHECKING:

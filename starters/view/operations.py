@@ -19,7 +19,8 @@ from wdrip.models.base.log_reference import log_command, log_id, log_script
 from wdrip.models.base.stored import read_stored
 from wdrip.models.cluster.operation import Operation
 from wdrip.models.config.provider import Provider, WdripConfig
-from wdrip.models.reconcile.memory import Comparison, Outcome
+from wdrip.models.reconcile.attempt import Outcome
+from wdrip.models.reconcile.memory import Comparison
 from wdrip.models.reconcile.stored_memory import StoredMemory
 from wdrip.nodes.node_setup import is_setup_log
 from wdrip.security.encryption import decrypt_object, load_key

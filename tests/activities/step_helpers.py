@@ -16,8 +16,8 @@ from tests.world.stocked import stock
 from wdrip import names
 from wdrip.clients.ros import Stack
 from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.reconcile.attempt import Outcome
 from wdrip.models.reconcile.decision import Act, Target
-from wdrip.models.reconcile.memory import Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.encryption import encrypt_object, load_key

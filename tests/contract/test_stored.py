@@ -6,6 +6,7 @@ The files were written by each release's own code, with every field set: see `wr
 import dataclasses
 import enum
 import json
+import re
 import shutil
 from datetime import UTC, datetime
 
@@ -30,8 +31,23 @@ JSON_DOCUMENTS = [
     if not file.endswith(".yaml") and (release, kind) != (V0_2_0, "state")
 ]
 
-MOVED = {".mounted_claims.": ".local_data.", ".machines_with_data.": ".lost_volumes."}
+MOVED = {".mounted_claims.": ".local_data.", ".obstacles.": ".problems.", ".actions_needed.": ".problems."}
 """The fields that a migration moves, each with the field in which its values must then be."""
+MARKS = {
+    "joined": "joined",
+    "lost_nodes": "lost_node",
+    "paused_machines": "paused",
+    "paused_unlisted": "paused",
+    "held": "held",
+    "lost_volumes": "lost_volumes",
+    "machines_with_data": "lost_volumes",
+    "unseen_since_recovery": "unseen_since_recovery",
+    "empty_machines": "empty",
+    "failed_rejoins": "steps.join.failed",
+    "registrations": "registered",
+    "resumed": "resumed",
+}
+"""The lists and maps of instance ids, each with the field of the machine's record that must then be set."""
 DROPPED = (
     # It told a user's scale-down from others, which no longer decides anything.
     ".limit_changed",
@@ -40,6 +56,8 @@ DROPPED = (
     ".task.automatic",
     # The next pass observes the cluster again.
     ".looked.at",
+    # The problem of the stall has it, from the next pass on.
+    ".shortfalls.i-1.remedy",
 )
 """The fields that held nothing of the user's, and that nothing reads any more."""
 
@@ -73,6 +91,12 @@ def lost(stored, found):
     present = leaves(found)
 
     def is_moved(path, value):
+        if found := re.fullmatch(rf"(.*)\.({'|'.join(MARKS)})\.([^.]+)", path):
+            memory, name, key = found.groups()
+            now = present.get(f"{memory}.machines.{value if key.isdecimal() else key}.{MARKS[name]}")
+            return bool(now) if key.isdecimal() else now == value
+        if path.endswith(".serious"):
+            path, value = path.removesuffix("serious"), "Unhealthy"
         places = (path.partition(old)[0] + new for old, new in MOVED.items() if old in path)
         return any(key.startswith(place) and now == value for place in places for key, now in present.items())
 
@@ -167,6 +191,6 @@ def test_this_code_can_be_recorded_and_writes_every_field_of_the_last_release(tm
         assert not {
             path
             for path in missing
-            if not any(old in path for old in (*MOVED, *DROPPED, ".unwritten.record."))
+            if not any(old in path for old in (*MOVED, *(f".{name}." for name in MARKS), *DROPPED, ".unwritten.record."))
         }, written
     assert len((tmp_path / KEY_FILE).read_text()) == len((release / KEY_FILE).read_text())

@@ -43,6 +43,7 @@ VALUES = {
     "region": "cn-hangzhou",
     "phase": "Running",
     "Rotation.phase": "Waiting",
+    "KnownMachine.phase": "Ready",
     "role": "master",
     "instance_id": "i-1",
     "private_ip": "10.0.0.1",

@@ -19,8 +19,9 @@ from wdrip.models.api.stored_objects import StoredObject, StoredObjects
 from wdrip.models.backup.index import BackupEntry, BackupIndex, Quality
 from wdrip.models.cluster.progress import Progress
 from wdrip.models.cluster.record import ClusterRecord, MachineRecord, Phase, Versions
+from wdrip.models.reconcile.machine import KnownMachine
 from wdrip.models.reconcile.members import EtcdMember, Health
-from wdrip.models.reconcile.memory import KnownMachine, Memory
+from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.stored_memory import StoredMemory
 
 Output = pytest.CaptureFixture[str]

@@ -19,7 +19,7 @@ from tests.wdrip.planning.change.clusters import edit
 from tests.world.change_activities import NEW, OLD
 from wdrip.models.backup.index import Quality
 from wdrip.models.change_state.findings import PreflightFinding
-from wdrip.models.reconcile.memory import Attempt
+from wdrip.models.reconcile.attempt import Attempt
 from wdrip.planning.change.plan import plan_request, with_findings
 from wdrip.planning.recovery.versions import describe_target
 

@@ -6,7 +6,6 @@ import pytest
 
 from starters.client.status_models import ClusterHealth
 from starters.view.status import format_tree
-from tests.activities.change.planned import Plan
 from tests.starters.statuses import NOW, facts, observed, record, status_of
 from tests.world.cluster import SimulatedCluster
 from wdrip.models.api.conditions import Reason
@@ -19,6 +18,7 @@ from wdrip.models.reconcile.dependents import Dependents, NameList
 from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.events.messages import describe_event
 from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.reconcile.findings import Plan
 from wdrip.planning.reconcile.verdict import list_problems
 from wdrip.planning.rotation.dependents import rotation_blockers, update_dependents
 

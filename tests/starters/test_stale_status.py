@@ -13,12 +13,14 @@ from starters.client.status_models import ClusterHealth
 from starters.view.status import tree
 from starters.view.status_table import status_table
 from tests.starters.statuses import MANAGED, cluster, facts, member, rendered  # noqa: F401
+from tests.world.planes import marked
 from wdrip import names
 from wdrip.models.cluster.progress import Progress
 from wdrip.models.cluster.record import Phase
 from wdrip.models.observation.cluster import ClusterObservation, MachineState
+from wdrip.models.reconcile.machine import KnownMachine
 from wdrip.models.reconcile.members import Health
-from wdrip.models.reconcile.memory import KnownMachine, Memory
+from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.stored_memory import StoredMemory
 from wdrip.planning.facts.symptoms import API_DOWN, refresh_memory, symptom
 
@@ -37,7 +39,9 @@ def shown(memory: Memory, at: datetime, management: ManagementState = MANAGED, *
 
 def healthy(at: datetime, instance: str = "i-1") -> Memory:
     master = KnownMachine(role=names.ROLE_MASTER, created=at - 60 * MINUTE, seen=at)
-    return Memory(last_members=(member(),), members_read=at, machines={instance: master}, joined=(instance,))
+    return marked(
+        Memory(last_members=(member(),), members_read=at, machines={instance: master}), joined=[instance]
+    )
 
 
 def after_the_masters_deletion(memory: Memory, at: datetime) -> Memory:

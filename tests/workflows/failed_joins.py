@@ -9,8 +9,8 @@ from wdrip.models.cluster.operation import Operation
 from wdrip.models.cluster.progress import Progress, Step
 from wdrip.models.cluster.record import ClusterRecord, MachineRecord, Phase
 from wdrip.models.config.component_arguments import Component
+from wdrip.models.reconcile.attempt import Attempt, Outcome
 from wdrip.models.reconcile.cause import Cause
-from wdrip.models.reconcile.memory import Attempt, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from workflows.cluster.state import MAX_ATTEMPTS, ClusterState
 

@@ -13,8 +13,8 @@ from wdrip.models.cluster.operation import Operation
 from wdrip.models.cluster.progress import Progress, Step
 from wdrip.models.cluster.record import Phase
 from wdrip.models.cluster.requests import ScaleRequest
+from wdrip.models.reconcile.attempt import Attempt, Outcome
 from wdrip.models.reconcile.members import Health
-from wdrip.models.reconcile.memory import Attempt, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from workflows.cluster.state import ClusterState
 

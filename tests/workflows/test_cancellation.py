@@ -17,7 +17,7 @@ from tests.workflows.recovery.helpers import (
 from tests.world.stage import ENOUGH_SECONDS, POLL_SECONDS, Stage
 from tests.world.world import Fault
 from wdrip.failures import CREATE_FAILED
-from wdrip.models.reconcile.memory import Outcome
+from wdrip.models.reconcile.attempt import Outcome
 
 
 async def cancel(stage: Stage) -> None:

@@ -10,9 +10,9 @@ from wdrip.models.base.text import truncate
 from wdrip.models.change.transitions import begin_change
 from wdrip.models.change_state.change import Change
 from wdrip.models.observation.cluster import NodeState, RetiredMachine
+from wdrip.models.reconcile.attempt import Outcome
 from wdrip.models.reconcile.decision import Act, Target, Wait
 from wdrip.models.reconcile.local_data import LocalVolume, NodeData
-from wdrip.models.reconcile.memory import Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.workloads.consent import describe_deleted, describe_hold
 from workflows.cluster.changes import enforce_deadline

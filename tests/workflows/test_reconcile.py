@@ -35,9 +35,9 @@ from wdrip.models.cluster.progress import StepStatus
 from wdrip.models.cluster.record import Phase
 from wdrip.models.cluster.settings import Settings
 from wdrip.models.observation.cluster import CrdState
+from wdrip.models.reconcile.attempt import Outcome
 from wdrip.models.reconcile.decision import Act
 from wdrip.models.reconcile.master_replicas import check_replicas
-from wdrip.models.reconcile.memory import Outcome
 
 BACKUPS = 12
 """Every backup adds the same to the history, so a few show what a day of them adds."""

@@ -17,9 +17,9 @@ from wdrip.models.base.text import MAX_TEXT_LENGTH
 from wdrip.models.cluster.operation import MAX_OPERATIONS, Operations
 from wdrip.models.cluster.record import Phase
 from wdrip.models.cluster.revision import Revision
+from wdrip.models.reconcile.attempt import MASTERS, Outcome
 from wdrip.models.reconcile.decision import Act, Wait
 from wdrip.models.reconcile.members import Health
-from wdrip.models.reconcile.memory import MASTERS, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from workflows.cluster.state import MAX_STATE_BYTES, ClusterState
 

@@ -31,7 +31,7 @@ from wdrip.clients.temporal.worker_deployment import (
 )
 from wdrip.models.backup.index import Quality
 from wdrip.models.cluster.record import Phase
-from wdrip.models.reconcile.memory import Outcome
+from wdrip.models.reconcile.attempt import Outcome
 from worker import WORKFLOWS, deployment_config
 
 pytestmark = pytest.mark.slow

@@ -18,9 +18,9 @@ from wdrip.models.change.transitions import record_for_action
 from wdrip.models.change_state.change import StageKind
 from wdrip.models.cluster.digests import master_digest, tag_with_new_disk, untagged_specs, worker_tag
 from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.reconcile.attempt import Attempt, Outcome, pool_group
 from wdrip.models.reconcile.cause import Cause
 from wdrip.models.reconcile.decision import Act, Launch
-from wdrip.models.reconcile.memory import Attempt, Outcome, pool_group
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.etcd.quorum import quorum
 

@@ -12,8 +12,9 @@ from tests.world.machines import NEWEST, Member
 from tests.world.planes import plane, record
 from tests.world.planners import plan_healing, plan_masters
 from wdrip.models.observation.cluster import ClusterObservation
+from wdrip.models.reconcile.attempt import Attempt, Outcome
 from wdrip.models.reconcile.decision import Act, QuorumLost, Settled, Wait, first_of
-from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
+from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.symptoms import refresh_memory
 from workflows.cluster.steps import make_failed_attempts

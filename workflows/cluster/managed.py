@@ -21,7 +21,7 @@ with workflow.unsafe.imports_passed_through():
     from wdrip.models.cluster.requests import Accepted
     from wdrip.models.cluster.revision import Revision
     from wdrip.models.cluster.rotation_advice import describe_interruption, describe_waiting
-    from wdrip.models.reconcile.memory import Outcome
+    from wdrip.models.reconcile.attempt import Outcome
 from workflows.cluster.events import EventPublisher
 from workflows.cluster.state import ClusterState, RunState
 from workflows.cluster.wakeup import Wakeup

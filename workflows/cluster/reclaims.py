@@ -17,8 +17,8 @@ with workflow.unsafe.imports_passed_through():
     from activities.reconcile.tasks import Pass
     from activities.tasks import ReclaimTask
     from activities.watch.reclaims import ReclaimWatch
+    from wdrip.models.reconcile.attempt import Attempt, Outcome, pool_group
     from wdrip.models.reconcile.cause import Cause
-    from wdrip.models.reconcile.memory import Attempt, Outcome, pool_group
     from wdrip.models.reconcile.step_kind import StepKind
     from wdrip.names import Queue
 from workflows.cluster.managed import ManagedCluster

@@ -23,9 +23,10 @@ from wdrip.models.cluster.requests import CreateRequest, DeleteRequest, ScaleReq
 from wdrip.models.events.stream import EventStream
 from wdrip.models.migrations.state import migrate_state
 from wdrip.models.observation.addon import AddonHealth
+from wdrip.models.reconcile.attempt import Attempt, Outcome, latest_attempts
 from wdrip.models.reconcile.decision import Act, Wait
 from wdrip.models.reconcile.local_data import Mount
-from wdrip.models.reconcile.memory import Attempt, Memory, Outcome, latest_attempts
+from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.problem import Problem
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.models.recovery.plan import Offer

@@ -21,8 +21,8 @@ with workflow.unsafe.imports_passed_through():
     from wdrip.models.cluster.progress import StepStatus
     from wdrip.models.events.event import PREEMPTED
     from wdrip.models.observation.workload import join_removal_notes
+    from wdrip.models.reconcile.attempt import Attempt, Outcome, latest_attempts
     from wdrip.models.reconcile.decision import Act
-    from wdrip.models.reconcile.memory import Attempt, Outcome, latest_attempts
     from wdrip.models.reconcile.step_kind import StepKind
 from workflows.cluster import changes, steps
 from workflows.cluster.health_checks import on_new_backup

@@ -21,9 +21,9 @@ with workflow.unsafe.imports_passed_through():
     from activities.tasks import BackupTask, StepResult, StepTask
     from wdrip.models.base.text import abbreviate_list
     from wdrip.models.cluster.record import ClusterRecord
+    from wdrip.models.reconcile.attempt import Attempt, Outcome, pool_group
     from wdrip.models.reconcile.cause import Cause
     from wdrip.models.reconcile.decision import Act
-    from wdrip.models.reconcile.memory import Attempt, Outcome, pool_group
     from wdrip.models.reconcile.step_kind import StepKind
 from workflows.common.progress import StepInfo
 from workflows.common.run_activity import MAX_SUMMARY_LENGTH, run_activity

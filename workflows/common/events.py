@@ -9,7 +9,7 @@ with workflow.unsafe.imports_passed_through():
     from wdrip import names
     from wdrip.models.cluster.operation import Operation, OperationReport
     from wdrip.models.cluster.record import ClusterKey
-    from wdrip.models.reconcile.memory import Outcome
+    from wdrip.models.reconcile.attempt import Outcome
 
 
 async def record_operation(

@@ -11,12 +11,13 @@ from tests.activities.backup.backed_up import cloud, harness, record
 from tests.activities.backup.harness import commands, store_members
 from tests.recorded import RecordedCluster
 from tests.wdrip.nodes.conftest import bundle
+from tests.world.planes import marked
 from wdrip import names
 from wdrip.clients.oss_forms import UploadForm
 from wdrip.models.backup.recorder import CredentialFacts, RecorderState, recorder_key
 from wdrip.models.change_state.template import Transition
 from wdrip.models.cluster.record import MachineRecord
-from wdrip.models.reconcile.memory import KnownMachine
+from wdrip.models.reconcile.machine import KnownMachine
 from wdrip.models.reconcile.stored_memory import StoredMemory
 from wdrip.planning.backup.recorder import is_renewal_due
 from wdrip.planning.change.differences import with_value
@@ -62,7 +63,7 @@ def test_a_backup_does_not_wait_for_a_master_that_is_still_joining(recorded):
     stored = StoredMemory.model_validate_json(recorded.objects[key])
     machines = {name: KnownMachine(created=stored.at, seen=stored.at) for name in ("i-m1", "i-m2")}
     for joined in (("i-m2",), ("i-m1", "i-m2")):
-        memory = stored.memory.model_copy(update={"machines": machines, "joined": joined})
+        memory = marked(stored.memory.model_copy(update={"machines": machines}), joined=joined)
         recorded.objects[key] = stored.model_copy(update={"memory": memory}).model_dump_json().encode()
         recorded.run(Recorders(recorded.cloud.clients(), recorded.record).start, "i-m1")
         state = RecorderState.model_validate_json(recorded.objects[recorder_key("c1")])

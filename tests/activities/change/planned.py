@@ -19,8 +19,9 @@ from wdrip.models.change.plan import ChangePlan, ChangeRequest, PlanTask
 from wdrip.models.cluster.local_data import LocalData
 from wdrip.models.package import PackageIndex
 from wdrip.models.reconcile.members import EtcdMember
-from wdrip.models.reconcile.memory import Memory, PoolMemory
+from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.pool_facts import Baseline
+from wdrip.models.reconcile.pool_memory import PoolMemory
 from wdrip.models.reconcile.stored_memory import StoredMemory
 
 Plan = Callable[..., ChangePlan]

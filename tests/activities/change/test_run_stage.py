@@ -9,7 +9,7 @@ from wdrip.errors import OutdatedError, PermanentError
 from wdrip.models.change.transitions import begin_change
 from wdrip.models.change_state.change import Change, ChangeStage, StageKind
 from wdrip.models.change_state.template import Template
-from wdrip.models.reconcile.memory import Outcome
+from wdrip.models.reconcile.attempt import Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 
 __all__ = ["cloud", "record"]

@@ -18,7 +18,7 @@ from wdrip import names
 from wdrip.models.api.resources import NODE_POOL_CRD, POOL_FINALIZER
 from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.cluster.record import ClusterRecord
-from wdrip.models.reconcile.memory import Attempt, Outcome
+from wdrip.models.reconcile.attempt import Attempt, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 
 __all__ = ["cloud", "record"]

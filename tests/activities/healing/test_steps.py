@@ -22,7 +22,9 @@ from wdrip import names
 from wdrip.clients.ecs import MachineDisk
 from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.cluster.record import ClusterRecord
-from wdrip.models.reconcile.memory import KnownMachine, Memory, Outcome
+from wdrip.models.reconcile.attempt import Outcome
+from wdrip.models.reconcile.machine import KnownMachine
+from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.models.reconcile.stored_memory import StoredMemory
 

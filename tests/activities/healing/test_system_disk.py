@@ -10,7 +10,7 @@ from tests.activities.step_helpers import task
 from tests.world.examples import example_config
 from wdrip.clients.ecs_catalogue import Image
 from wdrip.models.cluster.record import ClusterRecord
-from wdrip.models.reconcile.memory import Attempt, Outcome
+from wdrip.models.reconcile.attempt import Attempt, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 
 # ruff: noqa: F811 - the imported fixtures are arguments

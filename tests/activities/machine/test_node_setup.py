@@ -24,8 +24,8 @@ from wdrip import names
 from wdrip.errors import InvalidInput, SetupFailedError
 from wdrip.models.change.plan import ChangeRequest, PlanTask
 from wdrip.models.config.node_setup import NodeSetup
+from wdrip.models.reconcile.attempt import Outcome
 from wdrip.models.reconcile.decision import Launch
-from wdrip.models.reconcile.memory import Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.nodes.node_setup import AFTER_JOIN, BEFORE_JOIN
 from wdrip.nodes.operations import leave_cluster

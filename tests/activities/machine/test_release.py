@@ -13,6 +13,7 @@ from tests.activities.change.preflight.preflight_cluster import PreflightCluster
 from tests.activities.indexed import add_to_index
 from tests.wdrip.planning.change.upgrades import run_until
 from tests.world.local_data import DATABASE
+from tests.world.planes import marked
 from wdrip import names
 from wdrip.errors import InvalidInput
 from wdrip.models.api.stored_objects import StoredObjects
@@ -119,7 +120,7 @@ def test_without_the_api_server_the_memory_names_data_and_rules_none_out(cluster
 def test_machine_that_is_held_because_it_may_have_data_needs_consent(cluster):
     tags = {names.TAG_ROLE: names.ROLE_RETIRED, names.TAG_HELD: NODE_LOST}
     cluster.cloud.machines.tag_instances(["i-m2"], tags)
-    memory = Memory(lost_volumes=("i-w1",))
+    memory = marked(lost_volumes=("i-w1",))
     stored = StoredMemory(cluster_uid=cluster.record.uid, version=1, at=clock.now(), memory=memory)
     write_memory(cluster.cloud, cluster.record.key, stored)
     assert cluster.read().needs_consent == ["i-m2", "i-w1"]

@@ -26,9 +26,9 @@ from wdrip.clients.errors import CredentialsError
 from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import MachineState
+from wdrip.models.reconcile.attempt import Outcome
 from wdrip.models.reconcile.cause import Cause
 from wdrip.models.reconcile.members import Health
-from wdrip.models.reconcile.memory import Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.nodes.launcher import ExitCode, NodeOperation
 from wdrip.nodes.operations import restart_services

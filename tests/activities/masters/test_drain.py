@@ -9,7 +9,7 @@ from activities.healing.steps import MachineSteps
 from tests.activities.masters.databases import NODE, add_database, fail_to_list, give_consent
 from tests.activities.scripted import Json, ScriptedApi, budget_item, node_item, pod_item
 from tests.activities.step_helpers import cloud, masters, record, task
-from wdrip.models.reconcile.memory import Attempt, Outcome
+from wdrip.models.reconcile.attempt import Attempt, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 
 __all__ = ["cloud", "record"]

@@ -15,8 +15,9 @@ from tests.activities.step_helpers import cloud, masters, record, task
 from wdrip import names
 from wdrip.models.api.conditions import Reason
 from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.reconcile.attempt import Attempt, Outcome
 from wdrip.models.reconcile.decision import Act, Wait
-from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
+from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.masters.held import make_hold_tag, plan_held

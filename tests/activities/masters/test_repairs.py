@@ -13,7 +13,7 @@ from tests.activities.step_helpers import cloud, masters, outcomes, record, task
 from wdrip.errors import TemporaryError
 from wdrip.models.base.refusal import find_refusal
 from wdrip.models.cluster.record import ClusterRecord
-from wdrip.models.reconcile.memory import Outcome
+from wdrip.models.reconcile.attempt import Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 
 __all__ = ["cloud", "record"]

@@ -18,7 +18,7 @@ from wdrip.models.change_state.change import Change, ChangeStage, StageKind
 from wdrip.models.change_state.template import Template
 from wdrip.models.cluster.digests import master_digest
 from wdrip.models.cluster.record import ClusterRecord
-from wdrip.models.reconcile.memory import Outcome
+from wdrip.models.reconcile.attempt import Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 
 __all__ = ["cloud", "record"]

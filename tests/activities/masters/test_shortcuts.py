@@ -8,7 +8,8 @@ from temporalio.testing import ActivityEnvironment
 
 from tests.activities.step_helpers import REPORT, cloud, indexed, masters, outcomes, record, task
 from wdrip import names
-from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
+from wdrip.models.reconcile.attempt import Attempt, Outcome
+from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.models.reconcile.stored_memory import StoredMemory
 from wdrip.nodes.reports import read_report

@@ -30,8 +30,8 @@ from wdrip.clients.ros import Stack
 from wdrip.errors import OutdatedError, PermanentError, StalledError
 from wdrip.models.cluster.digests import master_digest
 from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.reconcile.attempt import Outcome
 from wdrip.models.reconcile.decision import Launch
-from wdrip.models.reconcile.memory import Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from workflows.cluster.steps import STEP_SPECS
 

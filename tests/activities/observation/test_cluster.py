@@ -66,7 +66,8 @@ def test_what_cannot_be_read_is_unknown_never_empty(
 
 def test_masters_are_queried_together_with_the_api_server_while_one_joins(cloud, run, record, monkeypatch):
     memory = memory_after(observe_once(cloud, run, record))
-    memory = memory.model_copy(update={"joined": ("i-m1",), "first_seen": {}})
+    joining = {id_: one.model_copy(update={"joined": id_ == "i-m1"}) for id_, one in memory.machines.items()}
+    memory = memory.model_copy(update={"machines": joining, "first_seen": {}})
     assert not must_query_masters(memory, datetime.now(UTC))
     both_began = Barrier(2, timeout=10)
 

@@ -33,9 +33,10 @@ from wdrip.clients.errors import QuotaExceededError, UnreadableError
 from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import ClusterObservation, Observed
+from wdrip.models.reconcile.attempt import Attempt, Outcome
 from wdrip.models.reconcile.decision import Act, Settled, Wait
 from wdrip.models.reconcile.members import Health
-from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
+from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.symptoms import refresh_memory

@@ -29,7 +29,7 @@ from wdrip.models.reconcile.stored_memory import StoredMemory
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.symptoms import refresh_memory
 from wdrip.planning.gates.pause import record_pauses
-from wdrip.planning.healing.workers import record_held
+from wdrip.planning.healing.holds import record_held
 from wdrip.planning.pools.autoscaler.plan import plan_autoscaling, record_scaling
 from wdrip.planning.pools.baseline import record_baselines
 from wdrip.planning.pools.rollout import pools_rollout

@@ -21,8 +21,8 @@ from wdrip import names
 from wdrip.clients.errors import QuotaExceededError, classify
 from wdrip.models.api.resources import POOL_FINALIZER
 from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.reconcile.attempt import Outcome
 from wdrip.models.reconcile.decision import Launch
-from wdrip.models.reconcile.memory import Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 
 __all__ = ["cloud", "pools", "record"]

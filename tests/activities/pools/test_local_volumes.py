@@ -9,8 +9,8 @@ from tests.activities.pools.hosting import EDIT, LOCAL
 from wdrip.errors import PermanentError
 from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.workload import HOSTNAME, ZONE
+from wdrip.models.reconcile.attempt import Attempt
 from wdrip.models.reconcile.decision import Settled
-from wdrip.models.reconcile.memory import Attempt
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.pools.machines import MAX_HELD
 

@@ -8,8 +8,8 @@ from tests.activities.pools.reconciling import DENIED
 from wdrip.clients.errors import ForbiddenError
 from wdrip.errors import TemporaryError
 from wdrip.models.api.resources import POOL_FINALIZER
+from wdrip.models.reconcile.attempt import Outcome
 from wdrip.models.reconcile.decision import Settled
-from wdrip.models.reconcile.memory import Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 
 DOWN = 'InternalError failed calling webhook "guard.example.com": connection refused'

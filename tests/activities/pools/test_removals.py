@@ -16,7 +16,7 @@ from wdrip import names
 from wdrip.clients.errors import ForbiddenError
 from wdrip.errors import TakenOverError, TemporaryError
 from wdrip.models.cluster.record import ClusterRecord
-from wdrip.models.reconcile.memory import Attempt, Outcome
+from wdrip.models.reconcile.attempt import Attempt, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 
 Shrink = Callable[..., Attempt]

@@ -15,10 +15,11 @@ from wdrip import names
 from wdrip.errors import PermanentError, RecordGoneError, TakenOverError, TemporaryError
 from wdrip.models.api.resources import NODE_POOL_CRD
 from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.reconcile.attempt import Attempt, Outcome
 from wdrip.models.reconcile.decision import Act, Settled, Target, Wait
 from wdrip.models.reconcile.local_data import FORGOTTEN
 from wdrip.models.reconcile.members import Health
-from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
+from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
 
 

@@ -10,15 +10,17 @@ from activities.reconcile.context import CloudAccess
 from activities.reconcile.reconcile import reconcile
 from activities.reconcile.tasks import PassTask
 from tests.activities.observation.failing_reads import fail
-from tests.activities.observation.idle_cluster import cloud, record  # noqa: F401 - fixtures
+from tests.activities.observation.idle_cluster import (
+    record,  # noqa: F401 - fixtures
+)
 from tests.activities.scripted import ScriptedApi, node_item, pool_item
 from wdrip.clients.errors import ConflictError, ForbiddenError
 from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.api.resources import POOL_FINALIZER
 from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.observation.addon import AddonHealth
+from wdrip.models.reconcile.attempt import Attempt, Outcome
 from wdrip.models.reconcile.decision import Act
-from wdrip.models.reconcile.memory import Attempt, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 
 # ruff: noqa: F811 - the imported fixtures are arguments

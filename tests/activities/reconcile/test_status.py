@@ -16,8 +16,9 @@ from wdrip import names
 from wdrip.models.api.resources import POOL_FINALIZER
 from wdrip.models.backup.health import BackupHealth
 from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.reconcile.attempt import MASTERS, Attempt, Outcome, pool_group
 from wdrip.models.reconcile.decision import Wait
-from wdrip.models.reconcile.memory import MASTERS, Attempt, Memory, Outcome, pool_group
+from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.create.addons import report_healthy, report_unhealthy
 

@@ -10,7 +10,7 @@ from activities.store.secrets import read_bundle
 from tests.activities.step_helpers import cloud, indexed, outcomes, record, task, worker
 from wdrip import names
 from wdrip.models.change_state.rotation import Trust, with_trust
-from wdrip.models.reconcile.memory import Outcome
+from wdrip.models.reconcile.attempt import Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 
 __all__ = ["cloud", "record"]

@@ -14,7 +14,8 @@ from temporalio.client import WorkflowHistory
 
 from starters.client.migrate import read_unversioned_state
 from wdrip.models.cluster.record import Phase
-from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
+from wdrip.models.reconcile.attempt import Attempt, Outcome
+from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
 from workflows.cluster.state import MAX_ATTEMPTS, MAX_STATE_BYTES, ClusterState
 
@@ -77,11 +78,11 @@ def test_memory_of_a_large_cluster_is_trimmed_to_the_state_limits() -> None:
         for number in range(800)
     ]
     symptoms = {f"node-unhealthy/{node}": NOW for node in nodes}
-    memory = Memory(attempts=tuple(failed), joined=tuple(nodes), first_seen=symptoms)
+    memory = Memory(attempts=tuple(failed), first_seen=symptoms).model_dump(mode="json") | {"joined": nodes}
     events = list(_events("cluster-scaled", until="delete"))
     observe = next(event for event in reversed(events) if "observe" in _names(event))
     payload = observe.activity_task_scheduled_event_attributes.input.payloads[0]
-    payload.data = json.dumps(json.loads(payload.data) | {"memory": memory.model_dump(mode="json")}).encode()
+    payload.data = json.dumps(json.loads(payload.data) | {"memory": memory}).encode()
 
     state = _read(events)
 

@@ -7,7 +7,7 @@ from starters.view.operations import operations_table
 from wdrip import names
 from wdrip.models.base.log_reference import log_command
 from wdrip.models.cluster.operation import Operation
-from wdrip.models.reconcile.memory import Outcome
+from wdrip.models.reconcile.attempt import Outcome
 
 BEGIN = datetime(2026, 3, 1, 12, 0, 0, 500_000, tzinfo=UTC)
 FOLDER = names.logs_folder("c1", "uid-1")

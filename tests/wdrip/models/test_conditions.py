@@ -18,9 +18,10 @@ CONSTRUCTS_ONE = re.compile(rf"(?<![\w.])(?<!class )({'|'.join(MODELS_WITH_REASO
 OTHER_WORDS = {
     *("True", "False", "Unknown"),
     *("Pending", "Starting", "Running", "Stopping", "Stopped", "Scheduled"),
+    *("First", "Overdue"),
     *("Nodes", "DaemonSet", "Deployment", "CrashLoopBackOff", "Node", "Ignore"),
 }
-"""CamelCase strings that are no reasons: statuses of conditions and of ECS, and words of Kubernetes."""
+"""CamelCase strings that are no reasons: statuses of conditions, ECS and backups, and words of Kubernetes."""
 
 
 def literal_reasons(source):
@@ -56,7 +57,7 @@ def test_source_uses_only_defined_reasons():
     "source",
     [
         'Wait(message="m", reason_code="MadeUp")',
-        'code = "MadeUp" if broken else Reason.FULL\nObstacle(reason=code)',
+        'code = "MadeUp" if broken else Reason.FULL\nProblem(reason=code)',
         'Condition(type=kind, reason=f"{step}Failed")',
     ],
 )

@@ -2,15 +2,8 @@
 
 from datetime import UTC, datetime, timedelta
 
-from wdrip.models.reconcile.memory import (
-    MASTERS,
-    MAX_ATTEMPTS,
-    RETENTION,
-    Attempt,
-    Memory,
-    Outcome,
-    pool_group,
-)
+from wdrip.models.reconcile.attempt import MASTERS, MAX_ATTEMPTS, RETENTION, Attempt, Outcome, pool_group
+from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)

@@ -49,7 +49,43 @@ def test_what_0_6_0_remembered_still_holds_machines():
         mounted_claims={"a": ["shop/data"]}, machines_with_data=["i-b"], lost_volumes=["i-c"]
     )
     assert memory.recall_data("a").volumes == (LocalVolume(name="", claim="shop/data", by_mount=True),)
-    assert memory.lost_volumes == ("i-c", "i-b")
+    assert memory.select(lambda known: known.lost_volumes) == {"i-c", "i-b"}
+
+
+def test_the_lists_of_0_6_0_move_into_the_records_and_keep_the_order_of_holds():
+    known = {
+        "role": "worker",
+        "created": "2026-01-01T00:00:00Z",
+        "seen": "2026-01-02T00:00:00Z",
+        "data_disks": 1,
+    }
+    drain = {**WITHOUT_CAUSE, "subject": "i-a", "step": "Drain"}
+    memory = read_memory(
+        machines=dict.fromkeys(("i-a", "i-b", "i-c"), known),
+        attempts=[drain],
+        joined=["i-a", "i-b", "i-c"],
+        held=["i-c", "i-a"],
+        failed_rejoins=["i-c"],
+        paused_machines=["i-a"],
+        paused_unlisted=["i-b"],
+        resumed={"": known["seen"]},
+    )
+    a, b, c = memory.machines.values()
+    assert memory.held == ("i-c", "i-a")
+    assert (a.is_paused, b.is_paused, b.paused, c.paused) == (True, False, True, False)
+    assert (a.steps.cordoned, a.has_failed_rejoin, c.has_failed_rejoin) == (True, False, True)
+    assert (a.joined, a.role, memory.resumed_at) == (True, "worker", a.seen)
+
+
+def test_what_made_a_cluster_unhealthy_in_0_6_0_still_does():
+    blocker = {"reason": "ReadFailed", "message": "no Nodes"}
+    for stored in (
+        {"obstacles": [blocker | {"serious": True}]},
+        {"actions_needed": [{"reason": "MachineHeld", "message": "held", "subject": "i-a"}]},
+        {"obstacles": [], "first_seen": {"api-away/": "2026-01-01T00:00:00Z"}},
+    ):
+        assert not read_memory(**stored).is_healthy
+    assert [warning.message for warning in read_memory(obstacles=[blocker]).warnings] == ["no Nodes"]
 
 
 def test_the_operations_of_0_3_0_are_queued_for_the_history_once():

@@ -17,9 +17,10 @@ from wdrip.models.cluster.progress import Progress, Step
 from wdrip.models.cluster.record import MAX_NOTES, ClusterRecord
 from wdrip.models.observation.cluster import ClusterObservation
 from wdrip.models.observation.workload import PoolObservation
+from wdrip.models.reconcile.attempt import MAX_ATTEMPTS, RETENTION, Attempt, Outcome
 from wdrip.models.reconcile.decision import Act, QuorumLost, Wait
 from wdrip.models.reconcile.members import Health
-from wdrip.models.reconcile.memory import MAX_ATTEMPTS, RETENTION, Attempt, Memory, Outcome
+from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.symptoms import refresh_memory
 

@@ -18,7 +18,7 @@ from tests.world.stage import Stage
 from tests.world.world import Fault
 from wdrip.models.api.conditions import Reason
 from wdrip.models.cluster.record import Phase
-from wdrip.models.reconcile.memory import Outcome
+from wdrip.models.reconcile.attempt import Outcome
 
 
 async def test_a_lost_cluster_comes_back_with_the_masters_and_workers_that_it_had_last(stage: Stage) -> None:

@@ -22,7 +22,7 @@ from wdrip.failures import RECOVER_NOT_UNDONE
 from wdrip.models.api.conditions import Reason
 from wdrip.models.cluster.progress import StepStatus
 from wdrip.models.cluster.record import Phase
-from wdrip.models.reconcile.memory import Outcome
+from wdrip.models.reconcile.attempt import Outcome
 from wdrip.planning.create.addons import report_healthy, report_unhealthy
 from workflows.cluster.state import MachinesToRetire
 

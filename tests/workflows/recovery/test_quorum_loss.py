@@ -34,8 +34,8 @@ from wdrip.models.api.conditions import Reason
 from wdrip.models.backup.index import Quality
 from wdrip.models.cluster.record import Phase
 from wdrip.models.config.quorum_loss import QuorumLossPolicy
+from wdrip.models.reconcile.attempt import Outcome
 from wdrip.models.reconcile.decision import Wait
-from wdrip.models.reconcile.memory import Outcome
 from wdrip.models.recovery.plan import RecoverRequest
 from wdrip.planning.recovery.approval import AutoApproval
 from workflows.cluster.workflow import Cluster

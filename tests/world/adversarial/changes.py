@@ -31,8 +31,9 @@ from wdrip.models.cluster.digests import DesiredSpecs, master_digest, pool_diges
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import Observed
 from wdrip.models.observation.workload import PoolObservation
+from wdrip.models.reconcile.attempt import Attempt, Outcome, pool_group
 from wdrip.models.reconcile.decision import Act, Wait
-from wdrip.models.reconcile.memory import Attempt, Memory, Outcome, pool_group
+from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.change.rollback import plan_rollback
 from wdrip.planning.change.stages import list_stages

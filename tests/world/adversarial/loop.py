@@ -30,9 +30,10 @@ from wdrip.models.base.event_kind import EventKind
 from wdrip.models.cluster.progress import Progress
 from wdrip.models.cluster.record import ClusterRecord, Phase
 from wdrip.models.observation.cluster import Observed
+from wdrip.models.reconcile.attempt import Attempt
 from wdrip.models.reconcile.decision import Act, Decision, QuorumLost, Wait
 from wdrip.models.reconcile.members import Health
-from wdrip.models.reconcile.memory import Attempt, Memory
+from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.pause import Pause
 from wdrip.models.reconcile.problem import Problem
 from wdrip.models.reconcile.step_kind import StepKind

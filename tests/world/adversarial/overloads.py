@@ -7,8 +7,8 @@ from typing import NamedTuple
 
 from tests.world.adversarial.sources import HostileCluster
 from tests.world.machines import Host, Load
+from wdrip.models.reconcile.attempt import MASTERS
 from wdrip.models.reconcile.decision import Act
-from wdrip.models.reconcile.memory import MASTERS
 from wdrip.models.reconcile.step_kind import StepKind
 
 NOTICED_AFTER = timedelta(minutes=10)

@@ -20,8 +20,8 @@ from wdrip.errors import InvalidInput
 from wdrip.models.change_state.change import StageKind
 from wdrip.models.change_state.rotation import Rotation, RotationAction, RotationPhase
 from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.reconcile.attempt import Attempt, Outcome
 from wdrip.models.reconcile.decision import Act
-from wdrip.models.reconcile.memory import Attempt, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.change.rotation import plan_rotation
 

@@ -9,8 +9,8 @@ from tests.world.adversarial.sources import HostileCluster, Source
 from tests.world.effects import Failures
 from tests.world.machines import Host
 from wdrip import names
+from wdrip.models.reconcile.attempt import Attempt, Outcome
 from wdrip.models.reconcile.decision import Act, QuorumLost
-from wdrip.models.reconcile.memory import Attempt, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.etcd.quorum import quorum
 from wdrip.planning.healing.outage import LOST_AFTER, START_TIMEOUT

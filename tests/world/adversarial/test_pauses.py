@@ -190,7 +190,7 @@ def test_annotation_holds_if_ecs_omits_the_machine_while_the_api_server_is_down(
     stage.cluster.unseen.clear()
     run_for(stage, 600)
     assert paused.status == "Stopped"
-    assert stage.loop.read_facts().memory.paused_machines == (paused.id,)
+    assert stage.loop.read_facts().memory.select(lambda known: known.is_paused) == {paused.id}
 
 
 @pytest.mark.parametrize("which", range(3))

@@ -12,8 +12,8 @@ from activities.reconcile.tasks import Pass
 from starters.client.health import Facts, build_status
 from starters.status import _exit_code
 from tests.world.adversarial.rules import Judge
+from tests.world.adversarial.sources import Source
 from wdrip.models.api.conditions import ConditionType, Reason
-from wdrip.models.base.files.source import Source
 from wdrip.models.events.alerts import MAX_ALERTS, Alerts
 from wdrip.planning.masters.status import masters_status
 

@@ -48,6 +48,7 @@ MASTER_SET_CONDITIONS: Mapping[ConditionType, tuple[Reason, ...]] = {
         Reason.ETCD_SPLIT,
         Reason.FAULT,
     ),
+    ConditionType.HEALTHY: (Reason.NO_PROBLEM,),
     ConditionType.ACCEPTED: (
         Reason.REPLICAS_ACCEPTED,
         Reason.EVEN_MASTERS,
@@ -85,7 +86,7 @@ MASTER_SET_CONDITIONS: Mapping[ConditionType, tuple[Reason, ...]] = {
     ConditionType.CERTIFICATES_VALID: (Reason.VALID, Reason.EXPIRING),
     ConditionType.MEMORY_SUFFICES: (Reason.OUT_OF_MEMORY,),
     ConditionType.CPU_SUFFICES: (Reason.MASTER_OVERLOADED,),
-    ConditionType.POD_NETWORK_CONNECTED: (Reason.POD_NETWORK_BLOCKED,),
+    ConditionType.POD_NETWORK_CONNECTED: (Reason.POD_NETWORK_BLOCKED, Reason.NO_POD_NETWORK),
     ConditionType.CONTROLLERS_RUNNING: (
         Reason.LEASES_RENEWED,
         Reason.CONTROLLERS_STALLED,
@@ -118,6 +119,7 @@ NODE_POOL_CONDITIONS: Mapping[ConditionType, tuple[Reason, ...]] = {
         *_MACHINE_WAITS,
         Reason.JOINING,
         Reason.NOT_READY,
+        Reason.NO_POD_NETWORK,
         Reason.REQUEST_REFUSED,
         Reason.DRAIN_BLOCKED,
         Reason.ROLLOUT_STOPPED,
@@ -159,5 +161,8 @@ CLUSTER_REASONS = (
     Reason.ROTATION_INTERRUPTED,
     Reason.CREDENTIALS_OUTDATED,
     Reason.POLICIES_NOT_ENFORCED,
+    Reason.MANIFESTS_NOT_APPLIED,
+    Reason.CERTIFICATES_EXPIRED,
+    Reason.RENEWAL_OVERDUE,
 )
-"""Reported only by the workflow: they concern no object, or occur while no status can be written."""
+"""These have no condition of their own. The workflow reports them, and `Healthy` shows most of them."""

@@ -4,7 +4,7 @@ from pydantic import AwareDatetime, BaseModel, ConfigDict, Field
 
 from wdrip.models.base.text import Text
 from wdrip.models.cluster.reference import ClusterAnswer
-from wdrip.models.reconcile.memory import Outcome
+from wdrip.models.reconcile.attempt import Outcome
 
 MAX_OPERATIONS = 100
 """The number of operations that the workflow keeps across continue-as-new: about 100 KB."""

@@ -13,7 +13,7 @@ from wdrip.models.base.event_kind import EventKind
 from wdrip.models.base.stored import Stored
 from wdrip.models.base.text import Text
 from wdrip.models.cluster.operation import Operation
-from wdrip.models.reconcile.memory import Attempt, Outcome
+from wdrip.models.reconcile.attempt import Attempt, Outcome
 
 PREEMPTED = "preempted: "
 """The start of the `detail` of a step that was stopped for more urgent work."""

@@ -2,17 +2,33 @@
 
 import re
 from collections.abc import Iterator
+from datetime import timedelta
 from typing import Any
 
-from pydantic import TypeAdapter
+from pydantic import AwareDatetime, TypeAdapter
 
 from wdrip.models.api.conditions import Reason
 from wdrip.models.base.event_kind import EventKind
+from wdrip.models.reconcile.attempt import Attempt
 from wdrip.models.reconcile.cause import Cause
+from wdrip.models.reconcile.machine import NEVER, KnownMachine, MachinePhase, StepEnd, Steps
 from wdrip.models.reconcile.members import Health
 
 _CLAIMS, _IDS = TypeAdapter(dict[str, list[str]]), TypeAdapter(list[str])
 _MAP, _OBJECTS = TypeAdapter(dict[str, Any]), TypeAdapter(list[dict[str, Any]])
+_MACHINES, _ATTEMPTS = TypeAdapter(dict[str, KnownMachine]), TypeAdapter(list[Attempt])
+_TIMES = TypeAdapter(dict[str, AwareDatetime])
+_LISTS: dict[str, dict[str, object]] = {
+    "joined": {"joined": True},
+    "lost_nodes": {"lost_node": True},
+    "paused_machines": {"paused": True},
+    "paused_unlisted": {"paused": True, "phase": MachinePhase.GONE},
+    "lost_volumes": {"lost_volumes": True},
+    "unseen_since_recovery": {"unseen_since_recovery": True},
+    "empty_machines": {"empty": True},
+    "failed_rejoins": {"steps": Steps(join=StepEnd(started=NEVER, finished=NEVER, failed=True), last=NEVER)},
+}
+"""What each list of instance ids said about its machines."""
 _UNELECTED = re.compile(r"(\S+) does not use its leader lease")
 
 
@@ -41,7 +57,37 @@ def migrate_memory(stored: Any) -> Any:
         memory["lost_volumes"] = list(dict.fromkeys(lost + with_data))
     if "obstacles" in memory or "actions_needed" in memory:
         memory["problems"] = [*_list_problems(memory)]
+    _move_lists_into_records(memory)
     return memory
+
+
+def _move_lists_into_records(memory: dict[str, Any]) -> None:
+    """Until 0.6.0, lists of ids and the log of attempts stood in place of most fields of `KnownMachine`."""
+    machines = _MACHINES.validate_python(memory.get("machines", {}))
+
+    def write(instance_id: str, **fields: object) -> None:
+        known = machines.get(instance_id, KnownMachine.from_attempts(()))
+        machines[instance_id] = KnownMachine.model_validate(dict(known) | fields)
+
+    for name, fields in _LISTS.items():
+        for instance_id in _IDS.validate_python(memory.pop(name, ())):
+            write(instance_id, **fields)
+    # The order of the holds decides which machines get a replacement. Their times were not stored.
+    for position, instance_id in enumerate(_IDS.validate_python(memory.pop("held", ()))):
+        write(instance_id, held=NEVER + timedelta(seconds=position))
+    resumed = _TIMES.validate_python(memory.pop("resumed", {}))
+    if "" in resumed:
+        memory["resumed_at"] = resumed.pop("").isoformat()
+    for field, times in (
+        ("resumed", resumed),
+        ("registered", _TIMES.validate_python(memory.pop("registrations", {}))),
+    ):
+        for instance_id, moment in times.items():
+            write(instance_id, **{field: moment})
+    for attempt in _ATTEMPTS.validate_python(memory["attempts"]):
+        if known := machines.get(attempt.subject):
+            write(attempt.subject, steps=known.steps.after(attempt))
+    memory["machines"] = _MACHINES.dump_python(machines, mode="json")
 
 
 def _list_problems(memory: dict[str, Any]) -> Iterator[dict[str, Any]]:

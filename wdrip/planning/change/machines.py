@@ -19,7 +19,7 @@ from wdrip.models.cluster.digests import DesiredSpecs, untagged_specs
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.node_setup import NodeSetup
 from wdrip.models.observation.cluster import MachineState
-from wdrip.models.reconcile.memory import Memory, PoolMemory
+from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.pools.outdated import select_replaced
 from wdrip.planning.pools.spec import find_tag_count_problems
 
@@ -57,7 +57,7 @@ class PlannedRollouts:
                 stage.kind is StageKind.ROLL_MASTERS and specs.is_master_outdated(machine.spec)
                 for stage, specs in self.stages
             )
-        pool_memory = (memory.pools or {}).get(machine.node_pool, PoolMemory())
+        pool_memory = memory.pool(machine.node_pool)
         return pool is not None and any(
             select_replaced([machine], pool, pool_memory, specs, stage) for stage, specs in self.stages
         )

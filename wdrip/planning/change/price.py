@@ -10,7 +10,7 @@ from wdrip.models.api.node_pool import NodePoolSpec
 from wdrip.models.config.disk import Disk
 from wdrip.models.config.iaas import Iaas
 from wdrip.models.observation.cluster import MachineState
-from wdrip.models.reconcile.memory import Memory, PoolMemory
+from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.change.machines import PlannedRollouts
 from wdrip.planning.pools.outdated import select_outdated
 from wdrip.planning.pools.spec import zones_for
@@ -96,7 +96,7 @@ def plan_fleet(
         """Return the machine that the pool would buy in place of this one."""
         infra, zones = pool.infra, zones_for(pool, iaas.all_zones)
         zone = machine.zone_id if machine.zone_id in zones else zones[0]
-        pool_memory = (memory.pools or {}).get(machine.node_pool, PoolMemory())
+        pool_memory = memory.pool(machine.node_pool)
         if infra.instance_type:
             type_id = infra.instance_type
         elif not (infra.cpu or infra.memory):
@@ -117,7 +117,7 @@ def plan_fleet(
         is_billed_hourly = machine.subscribed_until is None
         if is_billed_hourly:
             fleet.present[existing] += 1
-        if machine.instance_id not in memory.held and rollouts.replaces(machine, pool, memory):
+        if not memory.machine(machine.instance_id).held and rollouts.replaces(machine, pool, memory):
             # A replacement is billed by the hour, even if the old machine had a subscription.
             new = replacement(machine, pool) if pool else BilledMachine.of_master(iaas, zone)
             fleet.desired[new] += 1

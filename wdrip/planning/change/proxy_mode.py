@@ -74,7 +74,7 @@ def find_turns(plane: ControlPlane, change: Change) -> Turns:
 
     Nobody repairs a broken Node that is held or not managed by wdrip, so the stage does not wait for it.
     """
-    machines = [item for item in plane.observation.machines if item.instance_id not in plane.memory.held]
+    machines = [item for item in plane.observation.machines if not plane.is_held(item.instance_id)]
     roles = {machine.node_name: machine.role for machine in machines}
     left = [
         node

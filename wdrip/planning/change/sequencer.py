@@ -11,8 +11,8 @@ from wdrip.models.base.text import MAX_TEXT_LENGTH, abbreviate_list
 from wdrip.models.change_state.change import Change, ChangePhase, ChangeStage, RolloutStatus, StageKind
 from wdrip.models.change_state.template import Template
 from wdrip.models.observation.workload import PoolObservation
+from wdrip.models.reconcile.attempt import Outcome
 from wdrip.models.reconcile.decision import Act, Decision, Settled, Target, Wait
-from wdrip.models.reconcile.memory import Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.change.proxy_mode import Turns, find_turns
 from wdrip.planning.facts.control_plane import ControlPlane

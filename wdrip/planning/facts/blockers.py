@@ -14,7 +14,8 @@ from wdrip.models.base.refusal import Refusal
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.observation.addon import AddonHealth
 from wdrip.models.observation.cluster import ClusterObservation
-from wdrip.models.reconcile.memory import Memory, Outcome
+from wdrip.models.reconcile.attempt import Outcome
+from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.problem import Problem
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts import leases, retries

@@ -138,7 +138,7 @@ def disrupted_zones(
     zone_of = {
         machine.instance_id: machine.zone_id
         for machine in observation.machines
-        if machine.node_pool and machine.instance_id not in memory.held and not machine.is_reclaimed
+        if machine.node_pool and not memory.machine(machine.instance_id).held and not machine.is_reclaimed
     }
     zone_of |= {instance: machine.zone for instance, machine in gone.items() if machine.pool}
 

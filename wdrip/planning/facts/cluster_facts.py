@@ -14,10 +14,11 @@ from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.observation.cluster import ClusterObservation, MachineState, NodeState
 from wdrip.models.observation.workload import LOST_VOLUMES
+from wdrip.models.reconcile.attempt import MASTERS, Attempt
 from wdrip.models.reconcile.decision import Wait
 from wdrip.models.reconcile.local_data import NodeData
 from wdrip.models.reconcile.members import EtcdMember, Health
-from wdrip.models.reconcile.memory import MASTERS, Attempt, Memory, Outcome
+from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts import (
     circuit_breakers,
@@ -124,9 +125,13 @@ class ClusterFacts:
             return master_set.replicas
         return min(held if held % 2 else held + 1, self.memory.masters_scaled_from)
 
+    def is_held(self, instance_id: str) -> bool:
+        """True if the machine is broken, and stays because of its local data or its subscription."""
+        return self.memory.machine(instance_id).held is not None
+
     def is_paused(self, instance_id: str) -> bool:
         """True if the machine's Node is annotated so that no step touches the machine."""
-        return instance_id in self.memory.paused_machines
+        return self.memory.machine(instance_id).is_paused
 
     @cached_property
     def specs(self) -> DesiredSpecs | None:
@@ -141,7 +146,7 @@ class ClusterFacts:
     def node_data(self, machine: MachineState) -> NodeData:
         """Return the machine's local volumes and other ties to workloads; empty if they were not read."""
         data = self.observation.node_data.get(machine.node_name, _NO_DATA)
-        if not data.volumes and machine.instance_id in self.memory.lost_volumes:
+        if not data.volumes and self.memory.machine(machine.instance_id).lost_volumes:
             return LOST_VOLUMES
         # A user who deletes a Node leaves its PersistentVolumes alone, unlike a restore of etcd.
         is_empty = data == LOST_VOLUMES and self.was_node_deleted(machine) and not self._had_data(machine)
@@ -149,20 +154,20 @@ class ClusterFacts:
 
     def _had_data(self, machine: MachineState) -> bool:
         """True if the machine was last seen with local data, or has not been seen since a recovery."""
-        is_unseen = machine.instance_id in self.memory.unseen_since_recovery
+        is_unseen = self.memory.machine(machine.instance_id).unseen_since_recovery
         return is_unseen or bool(self.memory.local_data.get(machine.node_name))
 
     def was_node_deleted(self, machine: MachineState) -> bool:
         """True if a user has deleted the machine's Node, which tells wdrip to replace the machine."""
         if node := self.nodes.get(machine.node_name):
             return node.deleted is not None
-        is_lost = machine.instance_id in self.memory.lost_nodes
-        return self.nodes_readable and machine.instance_id in self.memory.joined and not is_lost
+        is_lost = self.memory.machine(machine.instance_id).lost_node
+        return self.nodes_readable and self.memory.machine(machine.instance_id).joined and not is_lost
 
     def was_broken_before_node_loss(self, instance_id: str) -> bool:
         """True if the machine was being healed when its Node disappeared."""
         since = self.since(symptoms.NODE_MISSING, instance_id)
-        if since is None or instance_id in self.memory.lost_nodes:
+        if since is None or self.memory.machine(instance_id).lost_node:
             return False
         # While a circuit breaker is tripped, a broken machine's services are restarted once an hour.
         restarts = self.memory.tried(instance_id, (StepKind.RESTART_SERVICES,), since - 2 * RECENT)
@@ -216,7 +221,7 @@ class ClusterFacts:
 
     def _failed_rejoin_with_data(self, machine: MachineState) -> bool:
         """True if the machine failed to join again, and has a data disk that is not for containers."""
-        if machine.instance_id not in self.memory.failed_rejoins:
+        if not self.memory.machine(machine.instance_id).has_failed_rejoin:
             return False
         pools = (pool for pool in self.observation.node_pools or () if pool.name == machine.node_pool)
         disks = (disk for pool in pools for disk in pool.spec.infra.data_disks)
@@ -267,9 +272,9 @@ class ClusterFacts:
         """Return the step's attempts on the subject within the last hour, oldest first."""
         return self.memory.tried(subject, (step,), self.at - RECENT)
 
-    def last_error(self, subject: str, step: StepKind) -> str:
-        """Return why the step's last attempt on the subject failed, for a message."""
-        last = self.memory.last(subject, step)
+    def last_error(self, subject: str, *steps: StepKind) -> str:
+        """Return why the last of these steps on the subject failed, for a message."""
+        last = self.memory.last(subject, *steps)
         return (last.detail if last is not None else "") or "no reason given"
 
     def was_drained(self, subject: str) -> bool:
@@ -278,8 +283,7 @@ class ClusterFacts:
 
     def is_left_cordoned(self, subject: str) -> bool:
         """True if a drain has cordoned the machine's Node, and wdrip has not uncordoned it since."""
-        last = self.memory.last(subject, StepKind.DRAIN, StepKind.UNCORDON)
-        return last is not None and (last.step is StepKind.DRAIN or last.outcome is Outcome.FAILED)
+        return self.memory.machine(subject).steps.cordoned
 
     def describe_remediations(self, subject: str) -> str:
         """List the recent remediations of the machine; empty if there were none."""

@@ -8,8 +8,9 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from functools import cached_property
 
+from wdrip.models.reconcile.attempt import MASTERS
+from wdrip.models.reconcile.machine import EtcdStage, MachinePhase
 from wdrip.models.reconcile.members import Health
-from wdrip.models.reconcile.memory import MASTERS, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.etcd.quorum import ChangeKind, MembershipChange, Projection, healthy, project_change
 from wdrip.planning.facts import (
@@ -133,8 +134,20 @@ class ControlPlane(ClusterFacts):
     def _has_failed_join(self, master: Master) -> bool:
         """True if the master's last join failed, so that its Node may be Ready without an API server. A
         master that is already behind the load balancer is judged only by its health."""
-        last = self.memory.last(master.id, StepKind.JOIN_CONTROL_PLANE)
-        return last is not None and last.outcome is Outcome.FAILED and not master.is_backend
+        return not master.is_backend and self.memory.machine(master.id).steps.has_failed_join
+
+    def find_phase(self, master: Master) -> MachinePhase:
+        """Requires an observation whose Nodes and etcd members could be read."""
+        known = self.memory.machine(master.id)
+        if master in self.healthy_masters:
+            return MachinePhase.READY
+        if self.has_left_etcd(master) and not self.awaits_new_disk(master):
+            return MachinePhase.LEAVING
+        if self._has_failed_join(master):
+            is_refused = known.steps.join is not None and known.steps.join.refused
+            return MachinePhase.REFUSED if is_refused else MachinePhase.FAILED
+        is_first_join = not known.joined or (known.phase is MachinePhase.JOINING and not master.is_backend)
+        return MachinePhase.JOINING if is_first_join else MachinePhase.UNHEALTHY
 
     @cached_property
     def serving_masters(self) -> tuple[Master, ...]:
@@ -262,7 +275,7 @@ class ControlPlane(ClusterFacts):
         is_short = len(self.masters) < self.memory.masters_reached
         if not is_short and not any(one.node is None and one.id in self.to_replace for one in self.masters):
             return excused
-        lost = self.memory.lost_nodes if self.has_lost_master_nodes else ()
+        lost = self.memory.select(lambda known: known.lost_node) if self.has_lost_master_nodes else ()
         broken = (master for master in self.unhealthy_masters if master.node and self.is_tripped(master))
         return excused.union((one.id for one in broken), (one.id for one in voters if one.id in lost))
 
@@ -300,11 +313,7 @@ class ControlPlane(ClusterFacts):
         is_outside_etcd = master.member is None and master.node is not None and master.running
         if not is_outside_etcd or self.why_data_held(master.machine):
             return False
-        last = self.memory.last(
-            master.id, StepKind.REMOVE_MEMBER, StepKind.JOIN_ETCD, StepKind.REPLACE_SYSTEM_DISK
-        )
-        # Healing records its removals in the group MASTERS, which tells them from those of a scale-down.
-        removed_for_disk = last is not None and last.step is StepKind.REMOVE_MEMBER and last.group == MASTERS
+        removed_for_disk = self.memory.machine(master.id).steps.etcd is EtcdStage.REMOVED_BY_HEALING
         disk_attempts = self.recent_attempts(master.id, StepKind.REPLACE_SYSTEM_DISK)
         is_needed = self.desired_masters is not None and len(self.masters) <= self.desired_masters
         return removed_for_disk and not disk_attempts and is_needed and master.id not in self.outdated.failed
@@ -316,16 +325,14 @@ class ControlPlane(ClusterFacts):
         """
         if master.member is not None:
             return False
-        last = self.memory.last(
-            master.id, StepKind.REMOVE_MEMBER, StepKind.REPLACE_SYSTEM_DISK, StepKind.JOIN_ETCD
-        )
-        if last is None:
-            # wdrip has no such attempt on record, so the master has left only if it had ever joined.
-            return master.id in self.memory.joined
-        if last.step is StepKind.REPLACE_SYSTEM_DISK and last.outcome is Outcome.FAILED:
-            # It got no new disk. It counts as having left only if local volumes or a subscription hold it.
+        known = self.memory.machine(master.id)
+        if known.steps.etcd is None:
+            # wdrip has done nothing about its member, so the master has left only if it had ever joined.
+            return known.joined
+        if known.steps.etcd is EtcdStage.OLD_DISK:
+            # It counts as having left only if local volumes or a subscription hold it.
             return bool(self.why_held(master.machine))
-        return last.step is StepKind.REMOVE_MEMBER
+        return known.steps.etcd in (EtcdStage.REMOVED, EtcdStage.REMOVED_BY_HEALING)
 
     def _needs_remediation(self, master: Master) -> bool:
         is_spared = self.is_paused(master.id) or master.id in self.overloaded
@@ -340,7 +347,7 @@ class ControlPlane(ClusterFacts):
 
     def _is_unhealthy_for_long(self, master: Master) -> bool:
         """True if a running voter's etcd member or Node has been unhealthy beyond its grace period."""
-        if not master.running or not master.is_voter or retries.is_rejoining(self.memory, master.id):
+        if not master.running or not master.is_voter or self.memory.machine(master.id).steps.has_new_disk:
             # A master that is still joining has deadlines of its own.
             return False
         if master.lost_data:
@@ -359,7 +366,7 @@ class ControlPlane(ClusterFacts):
         lost_node = self.has_symptom_for(symptoms.NODE_MISSING, master.id, CONFIRM_AFTER)
         by_user = not self.has_lost_master_nodes or self.was_given_up(master.id)
         if lost_node and by_user and master.member is not None:
-            if master.id not in self.memory.lost_nodes:
+            if not self.memory.machine(master.id).lost_node:
                 return f"the Node of {master.id} was deleted"
             if self.has_failed_to_register(master.id):
                 return f"the cluster has lost the Node of {master.id}"

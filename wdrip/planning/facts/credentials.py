@@ -2,8 +2,9 @@
 
 from datetime import datetime
 
+from wdrip.models.reconcile.attempt import Attempt
 from wdrip.models.reconcile.cause import Denial
-from wdrip.models.reconcile.memory import Attempt, Memory
+from wdrip.models.reconcile.memory import Memory
 
 
 def forget_denied_attempts(memory: Memory, credentials: str, at: datetime) -> Memory:

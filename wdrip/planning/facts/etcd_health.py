@@ -44,7 +44,8 @@ def must_query_masters(memory: Memory, at: datetime) -> bool:
 def has_joining_master(memory: Memory, machines: Sequence[MachineState]) -> bool:
     """True if a master has never had a Node, so that the API server cannot confirm etcd's members."""
     return any(
-        machine.role == names.ROLE_MASTER and machine.instance_id not in memory.joined for machine in machines
+        machine.role == names.ROLE_MASTER and not memory.machine(machine.instance_id).joined
+        for machine in machines
     )
 
 

@@ -11,9 +11,10 @@ from typing import NamedTuple
 from wdrip import names
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import LEADER_LEASES, MachineState
+from wdrip.models.reconcile.attempt import Outcome
 from wdrip.models.reconcile.load import MasterLoad
 from wdrip.models.reconcile.members import EtcdMember, Health
-from wdrip.models.reconcile.memory import Memory, Outcome
+from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.etcd.quorum import healthy, voters
 from wdrip.planning.facts import leases, symptoms
@@ -49,7 +50,7 @@ def is_check_due(memory: Memory, instance_id: str, at: datetime, *, is_slow: boo
         is_steady = is_confirmed(load) and not load.is_easing
         return at - load.requested >= (OVERLOADED_EVERY if is_steady else CONFIRMED_AFTER)
     if since is None:
-        has_joined = instance_id in memory.joined and not _is_starting(memory, instance_id, at)
+        has_joined = memory.machine(instance_id).joined and not _is_starting(memory, instance_id, at)
         return is_slow and has_joined and (load is None or at - load.requested >= SELDOM)
     if load is None or load.requested < since:
         return True
@@ -82,7 +83,7 @@ def _find_newest_symptom(memory: Memory, instance_id: str, at: datetime) -> date
 
     A symptom that outlasts a remediation starts over, because its cause may be another one now.
     """
-    if instance_id not in memory.joined:
+    if not memory.machine(instance_id).joined:
         return None
     found = [(symptoms.API_DOWN, ""), *((leases.LEADER_OLD, name) for name in LEADER_LEASES)]
     if not _is_starting(memory, instance_id, at):

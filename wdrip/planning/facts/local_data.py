@@ -90,7 +90,7 @@ def recall_unreadable(memory: Memory, node: str) -> NodeData:
 
     The memory names data, but rules none out: a pod may have started since wdrip last looked.
     """
-    if instance_of(node) in memory.machines and instance_of(node) not in memory.joined:
+    if (known := memory.machines.get(instance_of(node))) and not known.joined:
         return NodeData(volumes=memory.local_data.get(node, ()))
     return NodeData(volumes=memory.local_data.get(node, ()), unknown="the cluster cannot be read")
 

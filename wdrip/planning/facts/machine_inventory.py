@@ -28,18 +28,18 @@ from wdrip.models.observation.cluster import (
     NodeState,
     RetiredMachine,
 )
+from wdrip.models.reconcile.attempt import pool_group
+from wdrip.models.reconcile.machine import NEVER, KnownMachine
 from wdrip.models.reconcile.members import EtcdMember, Health
-from wdrip.models.reconcile.memory import KnownMachine, Memory, Outcome, pool_group
+from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts import leases
-from wdrip.planning.facts.known_machines import was_removed_by_wdrip
+from wdrip.planning.facts.known_machines import JUST_DELETED, was_removed_by_wdrip
 from wdrip.planning.facts.topology import address_of, instance_of, is_alive
 
 LOOKUP_PERIOD = timedelta(hours=1)
 """How long a machine known only from the memory is still looked up by id. ECS lists can lag by minutes."""
 
-JUST_DELETED = timedelta(minutes=2)
-"""How long the Node of a machine that wdrip has deleted may still appear alive."""
 
 _Facts = dict[str, Any]
 """Fields of a `KnownMachine`. Few are ever used, so no model is built for each source and machine."""
@@ -124,8 +124,8 @@ class MachineInventory:
         # A remembered machine matters if it may still exist, or if etcd, the record or a Node refers to it.
         for instance, machine in self.memory.machines.items():
             recent = machine.seen > self.at - LOOKUP_PERIOD
-            may_exist = recent and not was_removed_by_wdrip(self.memory, instance)
-            if may_exist or instance in referenced:
+            may_exist = recent and not machine.steps.removed
+            if machine.seen != NEVER and (may_exist or instance in referenced):
                 yield instance, vars(machine)
 
     def _list_launched(self) -> Iterator[tuple[str, _Facts]]:
@@ -156,14 +156,10 @@ class MachineInventory:
             leases.correct_renewal(node, first_seen), self.at
         ):
             return False
-        removal = self.memory.last(instance_of(node.name), StepKind.DELETE_MACHINE, StepKind.SHRINK_POOL)
-        if (
-            removal is None
-            or removal.outcome is not Outcome.DONE
-            or self.at - removal.finished > JUST_DELETED
-        ):
+        removed = self.memory.machine(instance_of(node.name)).steps.removed
+        if removed is None or self.at - removed > JUST_DELETED:
             return True
-        return node.lease_renewed is not None and node.lease_renewed > removal.finished
+        return node.lease_renewed is not None and node.lease_renewed > removed
 
 
 def _facts_of_node(node: NodeState, created: datetime, at: datetime) -> _Facts:

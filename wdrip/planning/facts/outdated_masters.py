@@ -10,7 +10,8 @@ from wdrip import names
 from wdrip.models.change_state.change import StageKind
 from wdrip.models.cluster.digests import DesiredSpecs
 from wdrip.models.cluster.record import ClusterRecord
-from wdrip.models.reconcile.memory import MASTERS, Attempt, Memory, Outcome
+from wdrip.models.reconcile.attempt import MASTERS, Attempt, Outcome
+from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.retries import MAX_TRIES
 from wdrip.planning.facts.topology import Master
@@ -117,7 +118,7 @@ class OutdatedMasters:
         outside_load_balancer = {master.id for master in self.masters if not master.is_backend}
 
         def is_new(instance_id: str) -> bool:
-            has_not_joined = instance_id not in self.memory.joined
+            has_not_joined = not self.memory.machine(instance_id).joined
             tried_during_change = bool(self._attempts(instance_id, StepKind.JOIN_CONTROL_PLANE))
             # Old attempts are forgotten, so after a long pause only the load balancer shows that it is new.
             return has_not_joined or tried_during_change or instance_id in outside_load_balancer
@@ -141,7 +142,7 @@ class OutdatedMasters:
     def _was_replaced(self, instance_id: str) -> bool:
         """True if healing has begun to replace the new master. Steps before it joined etcd do not count."""
         joins = self._attempts(instance_id, StepKind.JOIN_ETCD)
-        if not joins and instance_id in self.memory.joined:
+        if not joins and self.memory.machine(instance_id).joined:
             # It has joined, but that attempt is no longer recorded, so it is unknown which steps came later.
             return False
         since = joins[0].finished if joins else self._rollout_started
@@ -162,7 +163,7 @@ class OutdatedMasters:
         """True if the master has not finished joining, and is not behind the load balancer."""
         last = self.memory.last(master.id, *_FINAL_STEPS)
         has_failed = last is not None and last.outcome is Outcome.FAILED
-        return not master.is_backend and (has_failed or master.id not in self.memory.joined)
+        return not master.is_backend and (has_failed or not self.memory.machine(master.id).joined)
 
     def _why_not_drained(self) -> str:
         """Return the drain error of an outdated master that has failed MAX_TRIES drains; else empty."""

@@ -7,7 +7,9 @@ from datetime import datetime
 from wdrip.models.cluster.digests import pool_digest
 from wdrip.models.observation.cluster import ClusterObservation, NodePoolState
 from wdrip.models.observation.workload import PoolObservation
-from wdrip.models.reconcile.memory import Memory, Outcome, PoolMemory, Stall, pool_group
+from wdrip.models.reconcile.attempt import Outcome, pool_group
+from wdrip.models.reconcile.memory import Memory
+from wdrip.models.reconcile.pool_memory import PoolMemory, Stall
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.remediation import REMEDIATIONS
 from wdrip.planning.facts.topology import instance_of
@@ -29,7 +31,7 @@ def update_pools(
     counts = Counter(
         machine.node_pool
         for machine in observation.machines
-        if machine.instance_id not in memory.held and not machine.is_reclaimed
+        if not memory.machine(machine.instance_id).held and not machine.is_reclaimed
     )
     return {
         pool.name: _pool_memory(
@@ -58,7 +60,7 @@ def _has_other_failed(memory: Memory, observation: ClusterObservation, pool: Nod
     if pool.evicted is None:
         return False
     since, drained = pool.evicted.since, {instance_of(node) for node in pool.evicted.nodes}
-    edited = (memory.pools or {}).get(pool.name, PoolMemory()).changed
+    edited = memory.pool(pool.name).changed
     uncordons = (one for id_ in drained for one in memory.tried(id_, (StepKind.UNCORDON,), edited))
     undone_drains = Counter(one.subject for one in uncordons if one.finished < since)
     if max(undone_drains.values(), default=0) >= MAX_RETRIED_STALLS:

@@ -4,7 +4,8 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
-from wdrip.models.reconcile.memory import Memory, Outcome
+from wdrip.models.reconcile.attempt import Outcome
+from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.retries import FIRST_PAUSE, RECENT
 

@@ -4,7 +4,8 @@ from datetime import datetime, timedelta
 from itertools import takewhile
 
 from wdrip.models.base.refusal import Refusal
-from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
+from wdrip.models.reconcile.attempt import Attempt, Outcome
+from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
 
 FIRST_PAUSE = timedelta(seconds=30)
@@ -55,11 +56,5 @@ def pause_until(memory: Memory, subject: str, step: StepKind, at: datetime) -> d
 
 def join_grace(memory: Memory, master_id: str) -> datetime | None:
     """Return when a master that has just joined must be Ready; None unless its last join succeeded."""
-    joined = memory.last(master_id, StepKind.JOIN_CONTROL_PLANE)
-    return joined.finished + JOIN_GRACE if joined is not None and joined.outcome is Outcome.DONE else None
-
-
-def is_rejoining(memory: Memory, master_id: str) -> bool:
-    """True if the master has a new disk, and has not tried to join the control plane since."""
-    last = memory.last(master_id, StepKind.REPLACE_SYSTEM_DISK, StepKind.JOIN_CONTROL_PLANE)
-    return last is not None and last.step is StepKind.REPLACE_SYSTEM_DISK and last.outcome is Outcome.DONE
+    join = memory.machine(master_id).steps.join
+    return join.finished + JOIN_GRACE if join is not None and not join.failed else None

@@ -3,7 +3,7 @@
 The values of the symptom constants are stored in the bucket, so they must not change.
 """
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping
 from datetime import datetime, timedelta
 from hashlib import sha256
 from types import MappingProxyType
@@ -11,22 +11,17 @@ from types import MappingProxyType
 from wdrip import names
 from wdrip.models.observation.cluster import ClusterObservation, Discovery
 from wdrip.models.observation.workload import PoolObservation
+from wdrip.models.reconcile.attempt import Attempt, Outcome
+from wdrip.models.reconcile.machine import KnownMachine
 from wdrip.models.reconcile.members import Health
-from wdrip.models.reconcile.memory import (
-    Attempt,
-    CertificateEnd,
-    KnownMachine,
-    Memory,
-    Outcome,
-)
+from wdrip.models.reconcile.memory import CertificateEnd, Memory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.etcd.consistency import last_comparison, update_comparisons
 from wdrip.planning.facts import leases
 from wdrip.planning.facts.known_machines import (
+    MAX_CLOCK_SKEW,
     forget_locked_attempts,
-    update_joined,
     update_machines,
-    was_removed_by_wdrip,
 )
 from wdrip.planning.facts.local_data import update_local_data
 from wdrip.planning.facts.network_check import update_network_check
@@ -61,9 +56,6 @@ API_UNLISTED = "api-unlisted"
 JOINS_DAMAGED = "joins-damaged"
 """Objects that `kubeadm join` needs are damaged. The symptom makes the next observation check them again."""
 
-_MAX_CLOCK_SKEW = timedelta(minutes=1)
-"""A stored time that is further in the future than this came from a wrong clock."""
-
 
 def symptom(kind: str, subject: str = "") -> str:
     """Return the key of a symptom in `Memory.first_seen`."""
@@ -91,21 +83,17 @@ def refresh_memory(
     setup_time: see `NodeSetup.extra_time`.
     """
     memory = _record_starts(_drop_future_entries(memory, observation.at), observation)
-    machines = update_machines(memory, observation)
+    machines = update_machines(memory, observation, setup_time)
     memory = forget_locked_attempts(memory, machines)
-    joined = update_joined(memory, observation, machines, setup_time)
-    first_seen = _update_first_seen(memory, observation, machines, joined)
+    first_seen = _update_first_seen(memory, observation, machines)
     differing_ids, compared_at, comparison_failed = _update_last_comparison(memory, observation)
     return memory.at(observation.at).model_copy(
         update={
             "machines": machines,
-            "joined": joined,
-            "lost_nodes": _update_lost_nodes(memory, observation, joined),
             "local_data": update_local_data(memory, observation, machines),
             "survey": observation.survey or memory.survey,
             "masters_scaled_from": _update_scaled_from(memory, observation),
             "masters_reached": _update_masters_reached(memory, observation),
-            "failed_rejoins": _update_failed_rejoins(memory, machines),
             "system_events": observation.system_events or memory.system_events,
             "first_seen": first_seen,
             "unelected": leases.find_unelected(memory, first_seen, observation),
@@ -159,16 +147,14 @@ def _update_first_seen(
     memory: Memory,
     observation: ClusterObservation,
     machines: Mapping[str, KnownMachine],
-    joined: Sequence[str],
 ) -> dict[str, datetime]:
     """Return each current symptom with the time at which it was first observed."""
 
     def with_times(keys: Iterable[str]) -> dict[str, datetime]:
         return {key: memory.first_seen.get(key, observation.at) for key in sorted(set(keys))}
 
-    old_leases = list(
-        leases.lease_symptoms(observation, {*memory.lost_volumes, *memory.unseen_since_recovery})
-    )
+    restored = {id_ for id_, known in machines.items() if known.lost_volumes or known.unseen_since_recovery}
+    old_leases = list(leases.lease_symptoms(observation, restored))
     # This is a hash of all Node leases. Its first-seen time shows how long no lease has been renewed, which
     # reveals an API server with stale data.
     lease_digest = _lease_digest_symptom(observation)
@@ -176,8 +162,10 @@ def _update_first_seen(
     marked_observation = leases.mark_stopped(observation, with_times([*old_leases, *lease_digest]))
     current = [
         *old_leases,
-        *_find_symptoms(marked_observation, frozenset(joined)),
-        *_gone_symptoms(memory, observation, machines, joined),
+        *_find_symptoms(
+            marked_observation, frozenset(id_ for id_, known in machines.items() if known.joined)
+        ),
+        *_gone_symptoms(observation, machines),
     ]
     # The hash changes with every renewal, so remember it only while something may need healing.
     if current or _has_machine_without_node(observation):
@@ -215,41 +203,6 @@ def _update_masters_reached(memory: Memory, observation: ClusterObservation) -> 
     return min(desired, max(reached_before, serving_now))
 
 
-def _update_failed_rejoins(memory: Memory, machines: Mapping[str, KnownMachine]) -> tuple[str, ...]:
-    """Return the ids of the worker nodes with data disks whose last rejoin failed, however long ago."""
-    outcomes = dict.fromkeys(memory.failed_rejoins, Outcome.FAILED)
-    outcomes |= {one.subject: one.outcome for one in memory.attempts if one.step is StepKind.JOIN_WORKER}
-    failed = (instance for instance, outcome in outcomes.items() if outcome is Outcome.FAILED)
-    return tuple(instance for instance in failed if instance in machines and machines[instance].data_disks)
-
-
-def _update_lost_nodes(
-    memory: Memory, observation: ClusterObservation, joined: Sequence[str]
-) -> tuple[str, ...]:
-    """Return the known machines that have no Node, although no user is known to have deleted it."""
-    # If a machine is only assumed to have joined, nobody has seen what became of its Node.
-    lost = {*memory.lost_nodes, *(set(joined) - set(memory.joined))}
-    # The same holds for a machine that ECS omitted from its last list.
-    lost |= _find_returned(memory, observation).intersection(joined)
-    if observation.nodes is None:
-        return tuple(sorted(lost))
-    nodes = nodes_by_name(observation)
-    listed = {one.instance_id: nodes.get(one.node_name) for one in observation.machines}
-    listed |= {one.instance_id: one.node for one in observation.retired}
-    nodeless = (instance for instance, node in listed.items() if node is None)
-    still_lost = {id_ for id_ in nodeless if id_ in lost or memory.last(id_, StepKind.DELETE_NODE)}
-    # ECS may have omitted a machine from its list by mistake.
-    return tuple(sorted(still_lost | (lost.intersection(joined) - listed.keys())))
-
-
-def _find_returned(memory: Memory, observation: ClusterObservation) -> set[str]:
-    """Return the ids of the known machines that this observation lists, but the previous one did not."""
-    seen = {id_: known.seen for id_, known in memory.machines.items() if known.seen <= observation.at}
-    previous = max(seen.values(), default=observation.at)
-    listed = (machine.instance_id for machine in observation.machines)
-    return {id_ for id_ in listed if seen.get(id_, previous) < previous or since(memory, GONE, id_)}
-
-
 def _members_read(memory: Memory, observation: ClusterObservation) -> datetime | None:
     """Return when etcd's members were last read from the masters; None forces another read."""
     if observation.split:
@@ -271,7 +224,7 @@ def _is_one_cluster(observation: ClusterObservation) -> bool:
 
 def _drop_future_entries(memory: Memory, at: datetime) -> Memory:
     """Drop the entries that are dated in the future, as happens when the clock is set back."""
-    latest = at + _MAX_CLOCK_SKEW
+    latest = at + MAX_CLOCK_SKEW
     changes = {
         "attempts": tuple(attempt for attempt in memory.attempts if attempt.finished <= latest),
         "first_seen": {key: since for key, since in memory.first_seen.items() if since <= latest},
@@ -299,18 +252,16 @@ def _record_starts(memory: Memory, observation: ClusterObservation) -> Memory:
 
 
 def _gone_symptoms(
-    memory: Memory,
     observation: ClusterObservation,
     machines: Mapping[str, KnownMachine],
-    joined: Sequence[str],
 ) -> Iterator[str]:
     """Yield the symptoms of the machines that have vanished, although wdrip did not remove them."""
     existing = {machine.instance_id for machine in observation.machines}
     deleted_pools = {pool.name for pool in observation.node_pools or () if pool.deleting}
     for instance, known in machines.items():
-        if instance in existing or was_removed_by_wdrip(memory, instance):
+        if instance in existing or known.steps.removed:
             continue
-        if instance in joined and not known.spot:
+        if known.joined and not known.spot:
             yield symptom(GONE, instance)
         if known.node_pool in deleted_pools:
             yield symptom(UNLISTED, instance)

@@ -65,7 +65,7 @@ def find_near(memory: Memory, instance_ids: Collection[str], at: datetime) -> li
         if event.is_avoidable
         and not (event.is_reboot and event.instance_id in with_data)
         and _time_left(event, at) <= REPLACE_WITHIN
-        and event.instance_id not in memory.paused_machines
+        and not memory.machine(event.instance_id).is_paused
     ]
 
 

@@ -10,9 +10,9 @@ from wdrip import names
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.observation.cluster import ClusterObservation, MachineState, NodeState, RetiredMachine
 from wdrip.models.observation.workload import INSTANCE_TYPE, REGION, SPOT_STRATEGY, ZONE
+from wdrip.models.reconcile.attempt import MASTERS
 from wdrip.models.reconcile.decision import Act, Target
 from wdrip.models.reconcile.members import EtcdMember, Health
-from wdrip.models.reconcile.memory import MASTERS
 from wdrip.models.reconcile.step_kind import StepKind
 
 LEASE_FRESH = timedelta(seconds=40)

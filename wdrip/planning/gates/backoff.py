@@ -10,8 +10,9 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 
 from wdrip.models.api.conditions import Reason
+from wdrip.models.reconcile.attempt import Attempt, Outcome
 from wdrip.models.reconcile.decision import Act, Decision, Wait
-from wdrip.models.reconcile.memory import Attempt, Memory, Outcome, Repeat
+from wdrip.models.reconcile.memory import Memory, Repeat
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.control_plane import ControlPlane
 

@@ -8,9 +8,9 @@ from wdrip import names
 from wdrip.models.api.conditions import Reason
 from wdrip.models.base.refusal import describe_failure
 from wdrip.models.observation.cluster import ApiRead, Discovery, MachineState
+from wdrip.models.reconcile.attempt import MASTERS, pool_group
 from wdrip.models.reconcile.decision import Act, Decision, QuorumLost, Settled, Target, Wait
 from wdrip.models.reconcile.members import Health
-from wdrip.models.reconcile.memory import MASTERS, pool_group
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts import leases, symptoms
 from wdrip.planning.facts.blockers import why_joins_fail

@@ -3,9 +3,9 @@
 from datetime import timedelta
 
 from wdrip.models.api.conditions import Reason
+from wdrip.models.reconcile.attempt import MASTERS, pool_group
 from wdrip.models.reconcile.decision import Act, Wait
 from wdrip.models.reconcile.members import Health
-from wdrip.models.reconcile.memory import MASTERS, pool_group
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts import symptoms
 from wdrip.planning.facts.control_plane import ControlPlane

@@ -16,7 +16,7 @@ from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.etcd.quorum import describe_unfinished_change, has_quorum, voters
 from wdrip.planning.facts import symptoms
 from wdrip.planning.facts.retries import RECENT
-from wdrip.planning.facts.topology import instance_of, nodes_by_name
+from wdrip.planning.facts.topology import instance_of
 
 _Decision = TypeVar("_Decision", Act | Wait | Settled, Act | Wait | Settled | QuorumLost)
 
@@ -40,25 +40,21 @@ _ALLOWED_IF_PAUSED = frozenset({StepKind.SET_BACKENDS, StepKind.TAG_MACHINES})
 
 
 def record_pauses(memory: Memory, observation: ClusterObservation, pause: Pause | None) -> Memory:
-    """Return the memory with what is paused now. Call it after `refresh_memory`.
+    """Return the memory with the cluster's pause. Call it after `refresh_memory`.
 
     When a pause ends, the timers of the paused machines restart. Otherwise a learner would be removed
     because wdrip was not allowed to promote it, and a machine that a user has just repaired would get no time
     to become Ready.
     """
-    at = observation.at
-    machines = _find_paused_machines(memory, observation)
-    resumed_now = set(memory.paused_machines) - set(machines)
+    at, resumed_at = observation.at, memory.resumed_at
+    resumed_now = memory.select(lambda known: known.resumed == at)
     if memory.pause is not None and pause is None:
         # The empty subject stands for the whole cluster.
-        resumed_now.add("")
-    recent = {subject: since for subject, since in memory.resumed.items() if at - RECENT < since <= at}
+        resumed_at, resumed_now = at, {*resumed_now, ""}
     return memory.model_copy(
         update={
             "pause": pause,
-            "paused_machines": machines,
-            "paused_unlisted": _find_paused_unlisted(memory, observation),
-            "resumed": recent | dict.fromkeys(sorted(resumed_now), at),
+            "resumed_at": resumed_at if resumed_at and at - RECENT < resumed_at <= at else None,
             "first_seen": _restart_timers(memory, resumed_now, at),
         }
     )
@@ -82,37 +78,6 @@ def _restart_timers(memory: Memory, resumed: set[str], at: datetime) -> dict[str
     return first_seen
 
 
-def _find_paused_machines(memory: Memory, observation: ClusterObservation) -> tuple[str, ...]:
-    """Return the machines whose Nodes are paused.
-
-    If the Nodes cannot be read, the last known pauses still apply: a user's repair may be the cause.
-    """
-    nodes = nodes_by_name(observation)
-
-    def is_paused(instance_id: str, node_name: str) -> bool:
-        if observation.nodes is None:
-            return instance_id in (*memory.paused_machines, *memory.paused_unlisted)
-        return node_name in nodes and nodes[node_name].paused
-
-    return tuple(
-        sorted(
-            machine.instance_id
-            for machine in observation.machines
-            if is_paused(machine.instance_id, machine.node_name)
-        )
-    )
-
-
-def _find_paused_unlisted(memory: Memory, observation: ClusterObservation) -> tuple[str, ...]:
-    """Return the known machines that ECS does not list, and whose Nodes were paused when last read."""
-    if observation.nodes is None:
-        paused = {*memory.paused_machines, *memory.paused_unlisted}
-    else:
-        paused = {instance_of(node.name) for node in observation.nodes if node.paused}
-    unlisted = memory.machines.keys() - {machine.instance_id for machine in observation.machines}
-    return tuple(sorted(paused & unlisted))
-
-
 def hold_if_paused(memory: Memory, decision: _Decision) -> _Decision | Wait:
     """Return the decision, or a wait if it is a step and the cluster is paused."""
     if memory.pause is None or not isinstance(decision, Act):
@@ -123,11 +88,11 @@ def hold_if_paused(memory: Memory, decision: _Decision) -> _Decision | Wait:
 
 def spare_paused_nodes(memory: Memory, decision: _Decision) -> _Decision | Act | Wait:
     """Remove the machines of paused Nodes from the step. Return a wait if the step needs them."""
-    if not memory.paused_machines or not isinstance(decision, Act) or decision.step in _ALLOWED_IF_PAUSED:
+    if not isinstance(decision, Act) or decision.step in _ALLOWED_IF_PAUSED:
         return decision
     target: Target = decision.target
     named = {target.instance_id, *target.instance_ids, *(launch.instance_id for launch in target.launches)}
-    paused = sorted(named.intersection(memory.paused_machines))
+    paused = sorted(id_ for id_ in named if id_ in memory.machines and memory.machines[id_].is_paused)
     if not paused:
         return decision
     ids = tuple(instance_id for instance_id in target.instance_ids if instance_id not in paused)
@@ -147,9 +112,10 @@ def report_paused_masters(memory: Memory, observation: ClusterObservation) -> Wa
     working = _find_masters_that_only_lack_peers(observation)
     unhealthy = [
         instance_id
-        for instance_id in memory.paused_machines
-        if memory.machines[instance_id].role == names.ROLE_MASTER
-        and instance_id not in working
+        for instance_id in sorted(
+            memory.select(lambda known: known.is_paused and known.role == names.ROLE_MASTER)
+        )
+        if instance_id not in working
         and (api_down or any(symptoms.since(memory, kind, instance_id) for kind in kinds))
     ]
     if not unhealthy:
@@ -186,7 +152,7 @@ def is_node_pause(decision: Decision) -> bool:
 def pause_blockers(memory: Memory, observation: ClusterObservation) -> Iterator[Problem]:
     """Yield blockers for paused Nodes, and for an etcd membership change that the pause interrupts."""
     paused = sorted(
-        machine.node_name for machine in observation.machines if machine.instance_id in memory.paused_machines
+        machine.node_name for machine in observation.machines if memory.machine(machine.instance_id).is_paused
     )
     if paused:
         message = (

@@ -4,16 +4,16 @@ The loss of such a Node is no request for a replacement, and the machine's volum
 """
 
 from collections.abc import Sequence
-from datetime import datetime
 
-from wdrip.models.observation.cluster import MachineState
+from wdrip.models.observation.cluster import MachineState, NodeState
+from wdrip.models.reconcile.machine import KnownMachine
 from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.facts import symptoms
 from wdrip.planning.facts.circuit_breakers import is_tripped
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.remediation import CONFIRM_AFTER
 from wdrip.planning.facts.topology import instance_of
-from wdrip.planning.healing.workers import list_pools_without_nodes
+from wdrip.planning.healing.breakers import list_pools_without_nodes
 
 _MASTERS = ""
 """A master's `node_pool`."""
@@ -21,56 +21,52 @@ _MASTERS = ""
 
 def record_lost_nodes(plane: ControlPlane) -> Memory:
     """Return the memory with the machines that lost their Nodes together. Call it after `refresh_memory`."""
-    observation = plane.observation
-    memory = plane.memory.model_copy(
-        update={"empty_machines": _list_empty(plane), "registrations": _list_registrations(plane)}
-    )
-    missing = [machine for machine in observation.machines if _lacks_node(plane, machine)]
+    machines = plane.observation.machines
+    missing = [machine for machine in machines if _lacks_node(plane, machine)]
     groups = _find_affected_groups(plane, missing) if missing else set()
-    if _has_registered_again(plane):
+    if missing and _has_registered_again(plane):
         # No pass has seen how many Nodes were missing at once, so any group may be affected.
         groups = {_MASTERS, *plane.machines_by_pool}
-    lost = [
+    lost = {
         machine.instance_id
         for machine in missing
         if machine.node_pool in groups
         # A user has probably deleted the Node of a broken machine, but that guess must not hide any data.
         and (plane.may_have_data(machine) or not plane.was_broken_before_node_loss(machine.instance_id))
-    ]
-    return memory.model_copy(update={"lost_nodes": tuple(sorted({*memory.lost_nodes, *lost}))})
+    }
 
+    def update(machine: MachineState) -> KnownMachine:
+        known, node = plane.memory.machine(machine.instance_id), plane.nodes.get(machine.node_name)
+        return known.model_copy(
+            update={
+                "lost_node": known.lost_node or machine.instance_id in lost,
+                "registered": (node.created if node else None) if plane.nodes_readable else known.registered,
+                "empty": known.empty if node is None else _is_empty(plane, machine, node),
+            }
+        )
 
-def _list_registrations(plane: ControlPlane) -> dict[str, datetime]:
-    """Return `Memory.registrations`."""
-    if not plane.nodes_readable:
-        return plane.memory.registrations
-    nodes = {one.instance_id: plane.nodes.get(one.node_name) for one in plane.observation.machines}
-    return {id_: node.created for id_, node in nodes.items() if node and node.created}
+    return plane.memory.with_machines({machine.instance_id: update(machine) for machine in machines})
 
 
 def _has_registered_again(plane: ControlPlane) -> bool:
     """True if a Node has disappeared and returned since the Nodes were last read."""
-    before = plane.memory.registrations
-    return any(before.get(id_, created) != created for id_, created in _list_registrations(plane).items())
+    return any(
+        node.created != before
+        for machine in plane.observation.machines
+        if (node := plane.nodes.get(machine.node_name)) and node.created
+        if (before := plane.memory.machine(machine.instance_id).registered)
+    )
 
 
-def _list_empty(plane: ControlPlane) -> tuple[str, ...]:
-    """Return `Memory.empty_machines`. A NotReady Node gets no new volumes, so it cannot be lost with any."""
-    before = set(plane.memory.empty_machines)
-
-    def is_empty(machine: MachineState) -> bool:
-        node = plane.nodes.get(machine.node_name)
-        if node is None:
-            return machine.instance_id in before
-        was_read = machine.node_name in plane.observation.node_data
-        return was_read and not node.is_ready and not plane.may_have_data(machine)
-
-    return tuple(machine.instance_id for machine in plane.observation.machines if is_empty(machine))
+def _is_empty(plane: ControlPlane, machine: MachineState, node: NodeState) -> bool:
+    """A NotReady Node gets no new volumes, so it cannot be lost with any."""
+    was_read = machine.node_name in plane.observation.node_data
+    return was_read and not node.is_ready and not plane.may_have_data(machine)
 
 
 def _lacks_node(plane: ControlPlane, machine: MachineState) -> bool:
     is_absent = plane.nodes_readable and machine.node_name not in plane.nodes
-    return is_absent and machine.instance_id in plane.memory.joined
+    return is_absent and plane.memory.machine(machine.instance_id).joined
 
 
 def _find_vanished(plane: ControlPlane) -> dict[str, str]:
@@ -82,9 +78,7 @@ def _find_vanished(plane: ControlPlane) -> dict[str, str]:
     return {
         id_: known.node_pool
         for id_, known in plane.memory.machines.items()
-        if plane.since(symptoms.GONE, id_) == plane.at
-        and id_ not in with_node
-        and id_ not in plane.memory.lost_nodes
+        if plane.since(symptoms.GONE, id_) == plane.at and id_ not in with_node and not known.lost_node
     }
 
 
@@ -93,7 +87,7 @@ def _find_affected_groups(plane: ControlPlane, without_node: Sequence[MachineSta
     vanished, held = _find_vanished(plane), set(plane.memory.held)
     missing = {*vanished, *(machine.instance_id for machine in without_node)}
     # A held machine that lost its Node long ago says nothing about this loss.
-    missing -= held.intersection(plane.memory.lost_nodes)
+    missing -= plane.memory.select(lambda known: known.held and known.lost_node)
     # Unlike in a circuit breaker, stopped machines and those in a disrupted zone count too.
     members = {pool: {one.instance_id for one in group} for pool, group in plane.machines_by_pool.items()}
     members[_MASTERS] = {master.id for master in plane.masters}

@@ -9,9 +9,9 @@ from datetime import datetime, timedelta
 
 from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.cluster import LEADER_LEASES
+from wdrip.models.reconcile.attempt import MASTERS
 from wdrip.models.reconcile.decision import Act, Target, Wait
 from wdrip.models.reconcile.members import Health
-from wdrip.models.reconcile.memory import MASTERS
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.etcd.quorum import ChangeKind
 from wdrip.planning.facts import blockers, leases, symptoms
@@ -98,7 +98,7 @@ def _register_nodes(plane: ControlPlane) -> Act | None:
     # A single master trips no circuit breaker, even if its Node disappeared with those of the worker nodes.
     for master in plane.remaining_masters:
         missing = plane.since(symptoms.NODE_MISSING, master.id)
-        is_lost = missing and master.id in plane.memory.lost_nodes and master.member is not None
+        is_lost = missing and plane.memory.machine(master.id).lost_node and master.member is not None
         if is_lost and not plane.memory.tried(master.id, (StepKind.RESTART_SERVICES,), missing):
             return master.act(StepKind.RESTART_SERVICES, f"the cluster has lost the Node of {master.id}")
     return None

@@ -8,9 +8,9 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 
 from wdrip.models.api.conditions import Reason
+from wdrip.models.reconcile.attempt import Attempt, Outcome
 from wdrip.models.reconcile.decision import Act, QuorumLost, Settled, Target, Wait
 from wdrip.models.reconcile.members import EtcdMember, Health
-from wdrip.models.reconcile.memory import Attempt, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.etcd.quorum import describe_quorum, has_quorum, quorum, voters
 from wdrip.planning.facts import symptoms

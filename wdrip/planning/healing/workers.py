@@ -1,25 +1,23 @@
 """Healing worker nodes: remediation steps, with a circuit breaker and a rate limit for each pool."""
 
-from collections.abc import Collection, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from functools import cached_property
 
-from wdrip import names
 from wdrip.models.api.conditions import Reason
-from wdrip.models.observation.cluster import ApiRead, MachineState, NodeState
-from wdrip.models.observation.workload import LOST_VOLUMES
+from wdrip.models.observation.cluster import MachineState, NodeState
+from wdrip.models.reconcile.attempt import Outcome, pool_group
 from wdrip.models.reconcile.decision import Act, Target, Wait
 from wdrip.models.reconcile.members import Health
-from wdrip.models.reconcile.memory import Memory, Outcome, PoolMemory, pool_group
 from wdrip.models.reconcile.step_kind import StepKind
-from wdrip.planning.facts import leases, symptoms
+from wdrip.planning.facts import symptoms
 from wdrip.planning.facts.advice import advise_release, advise_replacement
-from wdrip.planning.facts.circuit_breakers import TRIP_THRESHOLD, is_tripped
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.remediation import CONFIRM_AFTER, GRACE_PERIODS, UNHEALTHY_AFTER, next_remediation
 from wdrip.planning.facts.retries import JOIN_GRACE, MAX_PAUSE, MAX_TRIES, RECENT
 from wdrip.planning.facts.topology import is_node_healthy
+from wdrip.planning.healing.breakers import CircuitBreakers, list_healed_pools
 from wdrip.planning.pools.accepted import for_new_machines
 from wdrip.planning.pools.machines import find_refused_join
 from wdrip.planning.pools.shrink import report_held
@@ -41,51 +39,9 @@ def heal_workers(plane: ControlPlane) -> list[tuple[MachineState, Act | Wait]]:
     return [(machine, step) for machine, step in _plan_steps(plane) if not _is_hold(step)]
 
 
-def list_pools_without_nodes(plane: ControlPlane) -> Collection[str]:
-    """Return the pools whose circuit breaker is tripped by missing Nodes."""
-    return _CircuitBreakers(plane, _list_pools(plane)).node_missing.keys()
-
-
-def record_held(plane: ControlPlane) -> Memory:
-    """Return the memory with the held machines: broken ones that are kept for their data or subscription.
-
-    A machine stays held until it is healthy or gone. Call this after `refresh_memory`.
-    """
-    memory = plane.memory
-    subscribed = any(machine.subscribed_until for machine in plane.observation.machines)
-    restored = {*memory.lost_volumes, *memory.unseen_since_recovery}
-    if not plane.nodes_readable or not (memory.held or restored or plane.observation.node_data or subscribed):
-        return memory
-
-    def is_healthy(machine: MachineState) -> bool:
-        node = plane.nodes.get(machine.node_name)
-        if machine.status != "Running" or node is None or not node.is_ready or node.crashing:
-            return False
-        # A restored Node's status is as old as the backup.
-        return machine.instance_id not in restored or leases.is_renewed(node, memory.first_seen, plane.at)
-
-    machines = plane.observation.machines
-    broken = {machine.instance_id for machine in machines if not is_healthy(machine)}
-    newly_held = [machine.instance_id for machine, step in _plan_steps(plane) if _is_hold(step)]
-    held = tuple(instance for instance in dict.fromkeys((*memory.held, *newly_held)) if instance in broken)
-    # A machine that ECS omits stays in `lost_volumes`, because nothing else could renew its hold.
-    with_volumes = {one.instance_id for one in machines if plane.node_data(one).volumes}
-    # A machine whose volumes a recovery has restored may have newer ones too.
-    incomplete = with_volumes.intersection(memory.unseen_since_recovery)
-    cleared = {one.instance_id for one in machines if is_healthy(one)} | (with_volumes - incomplete)
-    # A Node that registers again does not bring its volumes back, and the deletion of the cluster's other
-    # local volumes says nothing about this machine's.
-    doubted = {*memory.lost_nodes, *memory.unseen_since_recovery}
-    newly_lost = (
-        one.instance_id
-        for one in machines
-        if one.node_pool and one.instance_id in doubted and plane.node_data(one) == LOST_VOLUMES
-    )
-    candidates = dict.fromkeys((*memory.lost_volumes, *newly_lost, *sorted(incomplete)))
-    uncleared = memory.machines.keys() - cleared
-    lost = tuple(id_ for id_ in candidates if id_ in uncleared)
-    unseen = tuple(id_ for id_ in memory.unseen_since_recovery if id_ in uncleared)
-    return memory.model_copy(update={"held": held, "lost_volumes": lost, "unseen_since_recovery": unseen})
+def list_due_holds(plane: ControlPlane) -> set[str]:
+    """Return the broken machines that healing would replace now, but for their data or subscription."""
+    return {machine.instance_id for machine, step in _plan_steps(plane) if _is_hold(step)}
 
 
 def _is_hold(step: Act | Wait) -> bool:
@@ -95,86 +51,22 @@ def _is_hold(step: Act | Wait) -> bool:
 def _plan_steps(plane: ControlPlane) -> Iterator[tuple[MachineState, Act | Wait]]:
     if plane.observation.api is not Health.HEALTHY:
         return
-    pools = _list_pools(plane)
-    breakers = _CircuitBreakers(plane, pools)
+    pools = list_healed_pools(plane)
+    breakers = CircuitBreakers(plane, pools)
     for pool in pools:
         yield from _PoolHealer(plane, pool, breakers).plan_steps()
-
-
-def _list_pools(plane: ControlPlane) -> tuple[str, ...]:
-    """Return the names of the pools whose machines are healed."""
-    if ApiRead.NODE_POOLS in plane.observation.unreadable:
-        # Starting a machine or restarting its services does not need the pool's spec.
-        return tuple(sorted(plane.memory.pools or ()))
-    return tuple(sorted({pool.name for pool in plane.observation.node_pools or () if not pool.deleting}))
-
-
-@dataclass(frozen=True)
-class _CircuitBreakers:
-    """Each property maps the pools in which too many machines have the same symptoms to a message."""
-
-    plane: ControlPlane
-    pools: tuple[str, ...]
-
-    @cached_property
-    def not_ready(self) -> dict[str, str]:
-        """The message of each pool whose circuit breaker is tripped by NotReady or missing Nodes."""
-        return self._find_tripped({symptoms.UNREADY, symptoms.NODE_MISSING})
-
-    @cached_property
-    def node_missing(self) -> dict[str, str]:
-        """The message of each pool whose circuit breaker is tripped by missing Nodes alone.
-
-        NotReady Nodes do not count, so that a user can delete one of many to have its machine replaced.
-        """
-        return self._find_tripped({symptoms.NODE_MISSING})
-
-    @cached_property
-    def stopped(self) -> dict[str, str]:
-        """Like `not_ready`, but stopped machines count too. It only blocks replacing a stopped machine."""
-        return self._find_tripped({symptoms.UNREADY, symptoms.NODE_MISSING, symptoms.STOPPED})
-
-    def _find_tripped(self, kinds: Collection[str]) -> dict[str, str]:
-        """Return, by pool, why these symptoms trip the pool's or the cluster's circuit breaker."""
-        workers = {pool: self._list_workers(pool) for pool in self.pools}
-        cluster = self._why_tripped(
-            "the cluster", [worker for machines in workers.values() for worker in machines], kinds
-        )
-        messages = {
-            pool: self._why_tripped(f"pool {pool}", machines, kinds) or cluster
-            for pool, machines in workers.items()
-        }
-        return {pool: message for pool, message in messages.items() if message}
-
-    def _list_workers(self, pool: str) -> list[MachineState]:
-        """Return the pool's machines that count for a breaker: not held, and not in a disrupted zone."""
-        return [
-            machine
-            for machine in self.plane.machines_by_pool.get(pool, ())
-            if machine.role == names.ROLE_WORKER
-            and machine.zone_id not in self.plane.disrupted_zones
-            and machine.instance_id not in self.plane.memory.held
-        ]
-
-    def _why_tripped(self, scope: str, workers: list[MachineState], kinds: Collection[str]) -> str:
-        """Return a message if so many workers have these symptoms that the breaker trips; else empty."""
-        unhealthy = len(self.plane.find_affected(workers, kinds))
-        if not is_tripped(unhealthy, len(workers)):
-            return ""
-        share = f"{unhealthy} of {len(workers)} workers of {scope}"
-        return f"{share} are unhealthy at once, more than {TRIP_THRESHOLD:.0%}"
 
 
 @dataclass(frozen=True)
 class _PoolHealer:
     plane: ControlPlane
     name: str
-    breakers: _CircuitBreakers
+    breakers: CircuitBreakers
 
     def plan_steps(self) -> Iterator[tuple[MachineState, Act | Wait]]:
         """Yield each machine that needs a step, with that step, oldest machine first."""
         for machine in sorted(self._machines, key=lambda machine: (machine.created, machine.instance_id)):
-            plan = self._plan_held if machine.instance_id in self.plane.memory.held else self._plan_step
+            plan = self._plan_held if self.plane.is_held(machine.instance_id) else self._plan_step
             if step := plan(machine, self.plane.nodes.get(machine.node_name)):
                 yield machine, step
 
@@ -233,7 +125,7 @@ class _PoolHealer:
         There is no wait in between, so that the hold stays a notice, and is neither a stall nor pending work.
         """
         plane, subject = self.plane, machine.instance_id
-        has_failed = subject in plane.memory.failed_rejoins
+        has_failed = plane.memory.machine(subject).has_failed_rejoin
         if not has_failed or machine.status != "Running" or plane.is_paused(subject):
             return None
         if last := plane.memory.last(subject, StepKind.JOIN_WORKER):
@@ -269,9 +161,9 @@ class _PoolHealer:
                 return Wait(message=message, until=now + CONFIRM_AFTER)
             tripped = self.plane.disrupted_zones.get(machine.zone_id) or self.breakers.stopped.get(self.name)
             # No user can delete a Node that is lost, and a hold destroys nothing.
-            will_be_held = subject in self.plane.memory.lost_nodes and self.plane.why_held(machine)
+            will_be_held = self.plane.memory.machine(subject).lost_node and self.plane.why_held(machine)
             is_exempt = will_be_held or self.plane.was_node_deleted(machine)
-            if tripped and subject in self.plane.memory.joined and not is_exempt:
+            if tripped and self.plane.memory.machine(subject).joined and not is_exempt:
                 return self._wait_for_breaker(tripped)
             return self._replace(machine, None, f"{subject} does not start")
         return self._act_with_backoff(machine, StepKind.START_MACHINE, f"{subject} was stopped")
@@ -303,7 +195,7 @@ class _PoolHealer:
         deletion = self.plane.memory.last(subject, StepKind.DELETE_NODE)
         if deletion is not None and deletion.finished >= self.plane.at - RECENT:
             since, reason = deletion.finished, f"{subject} exists again, but its Node does not"
-        elif subject in self.plane.memory.lost_nodes:
+        elif self.plane.memory.machine(subject).lost_node:
             reason = f"the cluster has lost the Node of {subject}"
         else:
             return None
@@ -323,9 +215,9 @@ class _PoolHealer:
         subject, now = machine.instance_id, self.plane.at
         if self._has_new_disk(subject):
             return self._act_with_backoff(machine, StepKind.JOIN_WORKER, f"{subject} has a new disk")
-        join = self.plane.memory.last(subject, StepKind.JOIN_WORKER)
+        join = self.plane.memory.machine(subject).steps.join
         since = self.plane.since(symptoms.UNREADY, subject) or now
-        if join is not None and now - join.finished < JOIN_GRACE and join.outcome is Outcome.DONE:
+        if join is not None and now - join.finished < JOIN_GRACE and not join.failed:
             return Wait(message=f"{node.name} has just joined", until=join.finished + JOIN_GRACE)
         if now - since < UNHEALTHY_AFTER:
             return Wait(message=f"{node.name} is not Ready", until=since + UNHEALTHY_AFTER)
@@ -390,7 +282,7 @@ class _PoolHealer:
         """The problem that would fail a join, if the pool is refused and has no last accepted spec."""
         plane, config = self.plane, self.plane.config
         pool = next((pool for pool in plane.observation.node_pools or () if pool.name == self.name), None)
-        memory = (plane.memory.pools or {}).get(self.name, PoolMemory())
+        memory = plane.memory.pool(self.name)
         if pool is None or for_new_machines(pool, memory, config) is not None:
             return ""
         problems = find_pool_problems(pool, config, config.iaas.all_zones)
@@ -418,12 +310,9 @@ class _PoolHealer:
 
     def _has_new_disk(self, subject: str) -> bool:
         """True if the machine has a new system disk and must still join with it."""
-        last = self.plane.memory.last(subject, StepKind.REPLACE_SYSTEM_DISK, StepKind.JOIN_WORKER)
-        if last is None or self.plane.has_given_up(subject, StepKind.JOIN_WORKER):
-            return False
-        if last.step is StepKind.REPLACE_SYSTEM_DISK:
-            return last.outcome is Outcome.DONE
-        return last.outcome is Outcome.FAILED
+        steps = self.plane.memory.machine(subject).steps
+        must_join = steps.has_new_disk or (steps.has_failed_join and steps.new_disk is None)
+        return must_join and not self.plane.has_given_up(subject, StepKind.JOIN_WORKER)
 
     def _act_with_backoff(self, machine: MachineState, step: StepKind, why: str) -> Act | Wait:
         until = self.plane.pause_until(machine.instance_id, step)
@@ -440,7 +329,7 @@ class _PoolHealer:
         broken = (
             machine
             for machine in self._machines
-            if machine.instance_id not in plane.memory.held
+            if not plane.is_held(machine.instance_id)
             and any(plane.since(kind, machine.instance_id) for kind in (symptoms.UNREADY, symptoms.STOPPED))
         )
         release = advise_release(plane, self._machines) if self.name in self.breakers.node_missing else ""

@@ -3,8 +3,8 @@
 from datetime import datetime, timedelta
 
 from wdrip.models.api.conditions import Reason
+from wdrip.models.reconcile.attempt import Outcome
 from wdrip.models.reconcile.decision import Act, Decision, Wait
-from wdrip.models.reconcile.memory import Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts import symptoms
 from wdrip.planning.facts.control_plane import ControlPlane

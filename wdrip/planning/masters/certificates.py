@@ -13,8 +13,9 @@ from wdrip import names
 from wdrip.models.base.version import minor
 from wdrip.models.change_state.rotation import OLDEST_MINOR, RotationAction
 from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.reconcile.attempt import Outcome
 from wdrip.models.reconcile.decision import Act, Settled
-from wdrip.models.reconcile.memory import CertificateEnd, Memory, Outcome
+from wdrip.models.reconcile.memory import CertificateEnd, Memory
 from wdrip.models.reconcile.step_kind import StepKind
 
 if TYPE_CHECKING:
@@ -60,7 +61,9 @@ def certificates_to_read(memory: Memory, machines: Sequence["MachineState"], now
     if voters := {member.name for member in memory.last_members if not member.learner}:
         # A new master has no certificates yet, and querying it would delay every pass until it has joined.
         masters = [
-            master for master in masters if master.node_name in voters or master.instance_id in memory.joined
+            master
+            for master in masters
+            if master.node_name in voters or memory.machine(master.instance_id).joined
         ]
     return frozenset(master.instance_id for master in masters if not is_current(master.instance_id))
 
@@ -138,7 +141,7 @@ def _may_be_renewed(plane: "ControlPlane", master: "Master", certificate: Certif
     other_masters = [other for other in plane.masters if other.id != master.id]
     if certificate.ends - URGENT <= plane.at:
         # Shortly before the expiry, do not wait for joining masters: they need this API server to join.
-        other_masters = [other for other in other_masters if other.id in plane.memory.joined]
+        other_masters = [other for other in other_masters if plane.memory.machine(other.id).joined]
     return not other_masters
 
 

@@ -4,8 +4,8 @@ from datetime import timedelta
 
 from wdrip.models.api.conditions import Reason
 from wdrip.models.reconcile.decision import Act, Wait
+from wdrip.models.reconcile.machine import EtcdStage
 from wdrip.models.reconcile.members import EtcdMember, Health
-from wdrip.models.reconcile.memory import Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.etcd.quorum import ChangeKind, voters
 from wdrip.planning.facts import symptoms
@@ -49,7 +49,7 @@ def _await_machine(plane: ControlPlane, master: Master) -> Act | Wait | None:
     if master.machine.status == "Stopped":
         return plan_attempt(plane, master, StepKind.START_MACHINE, "it is stopped")
     until = master.machine.created + BOOT_DEADLINE
-    if plane.at >= until and master.id not in plane.memory.joined:
+    if plane.at >= until and not plane.memory.machine(master.id).joined:
         minutes = BOOT_DEADLINE // timedelta(minutes=1)
         return master.act(
             StepKind.DELETE_MACHINE, f"{master.id} is still {master.machine.status} after {minutes} minutes"
@@ -78,7 +78,8 @@ def _promote(plane: ControlPlane, master: Master, learner: EtcdMember) -> Act | 
     if lag or not is_healthy:
         state = f"catching up: {lag}" if is_healthy else "not healthy"
         return Wait(message=f"learner {master.id} is {state}", until=until)
-    if not _has_completed_etcd_join(plane, master):
+    # An interrupted step records nothing, although it may have started the learner.
+    if plane.memory.machine(master.id).steps.etcd not in (EtcdStage.LEARNER, EtcdStage.PROMOTED):
         return _complete_join(plane, master)
     projected = plane.project_change(ChangeKind.PROMOTE, learner.id)
     if not projected.safe:
@@ -87,13 +88,6 @@ def _promote(plane: ControlPlane, master: Master, learner: EtcdMember) -> Act | 
     return plan_attempt(
         plane, master, StepKind.PROMOTE_MEMBER, f"the learner has caught up; {projected.reason}"
     )
-
-
-def _has_completed_etcd_join(plane: ControlPlane, master: Master) -> bool:
-    """True if JoinEtcd has succeeded on the master's present system disk, so that its images are imported."""
-    # An interrupted step records no attempt, although it may have started the learner.
-    last = plane.memory.last(master.id, StepKind.JOIN_ETCD, StepKind.REPLACE_SYSTEM_DISK)
-    return last is not None and last.step is StepKind.JOIN_ETCD and last.outcome is Outcome.DONE
 
 
 def _complete_join(plane: ControlPlane, master: Master) -> Act | Wait:
@@ -125,14 +119,14 @@ def _describe_lag(learner: EtcdMember, members: tuple[EtcdMember, ...]) -> str:
 
 def _must_join_control_plane(plane: ControlPlane, master: Master) -> bool:
     """True if the master never joined, has a new system disk, or its join failed or may be incomplete."""
+    known = plane.memory.machine(master.id)
     if master.node is None:
-        return master.id not in plane.memory.joined
-    last = plane.memory.last(master.id, StepKind.REPLACE_SYSTEM_DISK, StepKind.JOIN_CONTROL_PLANE)
-    if last is None:
-        # An interrupted join may have registered the Node without running the `postKubeadmCommands`.
-        is_new = not master.is_backend and plane.memory.last(master.id, StepKind.PROMOTE_MEMBER) is not None
-        return is_new and plane.config.node_setup.all is not None
-    return last.step is StepKind.REPLACE_SYSTEM_DISK or last.outcome is Outcome.FAILED
+        return not known.joined
+    if known.steps.join or known.steps.new_disk:
+        return known.steps.new_disk is not None or known.steps.has_failed_join
+    # An interrupted join may have registered the Node without running the `postKubeadmCommands`.
+    is_new = not master.is_backend and known.steps.etcd is EtcdStage.PROMOTED
+    return is_new and plane.config.node_setup.all is not None
 
 
 def plan_attempt(plane: ControlPlane, master: Master, step: StepKind, why: str) -> Act | Wait:

@@ -2,9 +2,9 @@
 
 from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.cluster import NodeState
+from wdrip.models.reconcile.attempt import Outcome
 from wdrip.models.reconcile.decision import Act, Target, Wait
 from wdrip.models.reconcile.members import EtcdMember, Health
-from wdrip.models.reconcile.memory import Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.etcd.quorum import ChangeKind
 from wdrip.planning.facts import symptoms
@@ -37,7 +37,7 @@ def plan_leave(plane: ControlPlane, leaving: Master, why: str, group: str = "") 
     target, data = leaving.target, plane.node_data(leaving.machine)
     title = ""
     # With `held_for`, DeleteMachine tags the machine as held instead of deleting it.
-    has_lost_node = leaving.id in plane.memory.lost_nodes
+    has_lost_node = plane.memory.machine(leaving.id).lost_node
     if (data.volumes or has_lost_node) and plane.why_data_held(leaving.machine):
         target = target.model_copy(update={"held_for": NODE_LOST if has_lost_node else make_hold_tag(data)})
         title = f"Hold {leaving.id} for its local volumes"

@@ -5,9 +5,9 @@ from collections.abc import Iterator, Sequence
 from datetime import timedelta
 
 from wdrip.models.api.conditions import Reason
+from wdrip.models.reconcile.attempt import MASTERS, Attempt, Outcome
 from wdrip.models.reconcile.decision import Act, Launch, Target, Wait
 from wdrip.models.reconcile.master_replicas import check_replicas
-from wdrip.models.reconcile.memory import MASTERS, Attempt, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.etcd.quorum import describe_quorum, has_quorum
 from wdrip.planning.facts import symptoms
@@ -413,7 +413,7 @@ def _choose_zones(plane: ControlPlane, zones: Sequence[str], count: int) -> list
 
 def _wait_for_paused(plane: ControlPlane) -> Wait | None:
     """Return a wait if a change cannot replace an outdated master because its Node is paused."""
-    held = plane.outdated.choose(plane.memory.paused_machines)
+    held = plane.outdated.choose(plane.memory.select(lambda known: known.is_paused))
     return wait_for_annotation(f"the replacement of the outdated master {held.id} is held") if held else None
 
 

@@ -3,8 +3,9 @@
 from datetime import datetime, timedelta
 
 from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.reconcile.attempt import Outcome
 from wdrip.models.reconcile.members import EtcdMember
-from wdrip.models.reconcile.memory import Memory, Outcome
+from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
 
 MAX_MEMBERS_AGE = timedelta(seconds=30)

@@ -5,8 +5,8 @@ from pydantic import ValidationError
 from wdrip.models.api.node_pool import NodePoolSpec
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.observation.cluster import NodePoolState
-from wdrip.models.reconcile.memory import PoolMemory
 from wdrip.models.reconcile.pool_facts import AcceptedSpec
+from wdrip.models.reconcile.pool_memory import PoolMemory
 from wdrip.planning.create.images import why_pool_image_fails
 from wdrip.planning.pools.spec import find_pool_problems
 

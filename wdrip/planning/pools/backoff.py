@@ -8,8 +8,9 @@ from itertools import takewhile
 from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.cluster import MachineState, NodePoolState
 from wdrip.models.observation.workload import PoolObservation
+from wdrip.models.reconcile.attempt import Attempt, Outcome, pool_group
 from wdrip.models.reconcile.decision import Wait
-from wdrip.models.reconcile.memory import Attempt, Memory, Outcome, pool_group
+from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.pools.machines import PoolMachines, find_refused_join
@@ -284,7 +285,9 @@ def join_backoff(plane: ControlPlane, refused: Sequence[MachineState], facts: Po
         plane.memory.tried(machine.instance_id, (StepKind.GROW_POOLS,)) for machine in refused
     ]
     # The machine that was tried most recently decides the backoff for all of them.
-    joins = max(joins_per_machine, key=lambda attempts: attempts[-1].finished)
+    joins = max(filter(None, joins_per_machine), key=lambda attempts: attempts[-1].finished, default=())
+    if not joins:
+        return None
     last_tried = joins[-1].finished
     if facts.spec_changed is not None and last_tried <= facts.spec_changed:
         return None

@@ -12,8 +12,10 @@ from wdrip.models.change_state.change import StageKind
 from wdrip.models.cluster.digests import VERSION, DesiredSpecs, pool_digest
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import MachineState, Observed
-from wdrip.models.reconcile.memory import KnownMachine, Memory, PoolMemory
+from wdrip.models.reconcile.machine import KnownMachine
+from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.pool_facts import Baseline
+from wdrip.models.reconcile.pool_memory import PoolMemory
 
 
 def list_missed(

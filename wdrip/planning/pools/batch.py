@@ -19,8 +19,8 @@ from wdrip.models.observation.workload import (
     Workload,
     WorkloadWait,
 )
+from wdrip.models.reconcile.attempt import RETENTION, Outcome, pool_group
 from wdrip.models.reconcile.decision import Wait
-from wdrip.models.reconcile.memory import RETENTION, Outcome, PoolMemory, pool_group
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.pools.autoscaler.template import build_template
@@ -207,7 +207,7 @@ def with_deadline(
     new pod, and the launch of the replacement machines if the pod may need them.
     """
     policy = pool.spec.drain
-    pool_memory = (plane.memory.pools or {}).get(pool.name, PoolMemory())
+    pool_memory = plane.memory.pool(pool.name)
     drain_deadline = evicted.since + timedelta(seconds=policy.timeout_seconds)
     if unready.terminating:
         # The new pod is created only when the old one has ended, so assume the latest time.

@@ -7,8 +7,9 @@ from typing import Self
 from wdrip.models.api.node_pool import Strategy
 from wdrip.models.observation.cluster import NodePoolState
 from wdrip.models.observation.workload import PoolObservation, ScalingDecision
+from wdrip.models.reconcile.attempt import pool_group
 from wdrip.models.reconcile.decision import Act, Target
-from wdrip.models.reconcile.memory import PoolMemory, pool_group
+from wdrip.models.reconcile.pool_memory import PoolMemory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.create.images import why_pool_image_fails
 from wdrip.planning.facts.control_plane import ControlPlane
@@ -64,7 +65,7 @@ class PoolContext:
 
     @property
     def memory(self) -> PoolMemory:
-        return (self.plane.memory.pools or {}).get(self.pool.name, PoolMemory())
+        return self.plane.memory.pool(self.pool.name)
 
     @property
     def is_shrink_requested(self) -> bool:

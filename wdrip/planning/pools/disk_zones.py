@@ -11,7 +11,6 @@ from dataclasses import dataclass
 from wdrip import names
 from wdrip.models.observation.cluster import NodePoolState
 from wdrip.models.observation.workload import ZONE, DiskWait, NodeCapacity, PodState, Workload
-from wdrip.models.reconcile.memory import PoolMemory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.retries import RECENT
@@ -60,7 +59,7 @@ def list_left_zones(plane: ControlPlane, pool: NodePoolState, *, lost_only: bool
     if not lost_only and _has_grown_lately(plane, pool):
         # The pool may have shrunk, for example for a weekend, longer ago than its machines are remembered.
         left.update(plane.config.iaas.all_zones)
-    left.update((memory.pools or {}).get(pool.name, PoolMemory()).disk_zones)
+    left.update(memory.pool(pool.name).disk_zones)
     zones = zones_for(pool.spec, plane.config.iaas.all_zones)
     return [zone for zone in zones if zone in left and zone not in plane.disrupted_zones]
 

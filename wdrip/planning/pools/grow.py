@@ -7,8 +7,8 @@ from datetime import timedelta
 
 from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.cluster import MachineState
+from wdrip.models.reconcile.attempt import RETAINED_EMPTY_BATCHES
 from wdrip.models.reconcile.decision import Act, Decision, Launch, Target, Wait, first_of
-from wdrip.models.reconcile.memory import RETAINED_EMPTY_BATCHES
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.topology import describe_machines
 from wdrip.planning.pools.backoff import (
@@ -18,7 +18,7 @@ from wdrip.planning.pools.backoff import (
     find_vacated_zones,
 )
 from wdrip.planning.pools.context import PoolContext
-from wdrip.planning.pools.machines import join_deadline
+from wdrip.planning.pools.machines import has_launch_ended, join_deadline
 from wdrip.planning.pools.spec import zones_for
 
 MAX_LAUNCHES = 10
@@ -92,12 +92,8 @@ def resume_joins(context: PoolContext, machines: Sequence[MachineState], reason:
 
 
 def find_interrupted(context: PoolContext) -> list[MachineState]:
-    """Return the joining machines whose step was interrupted.
-
-    No step runs during planning, and a step that ended has recorded an attempt for each of its machines.
-    """
-    memory, joining = context.plane.memory, context.machines.joining
-    return [machine for machine in joining if memory.last(machine.instance_id, StepKind.GROW_POOLS) is None]
+    """Return the joining machines whose step was interrupted. No step runs during planning."""
+    return [machine for machine in context.machines.joining if not has_launch_ended(context.plane, machine)]
 
 
 def wait_for_joins(context: PoolContext) -> Wait:

@@ -22,7 +22,7 @@ def _may_want_larger_disk(plane: ControlPlane, machine: MachineState) -> bool:
 
     Its tag has only a digest of the earlier spec, which does not show the field that was edited.
     """
-    if machine.instance_id in plane.memory.held:
+    if plane.is_held(machine.instance_id):
         return False
     return any(
         pool.name == machine.node_pool

@@ -4,7 +4,6 @@ from wdrip.models.api.conditions import Reason
 from wdrip.models.base.text import abbreviate_list, singular_or_plural
 from wdrip.models.change_state.change import ChangePhase
 from wdrip.models.observation.cluster import NodePoolState
-from wdrip.models.reconcile.memory import PoolMemory
 from wdrip.models.reconcile.problem import Problem
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.pools.outdated import (
@@ -23,7 +22,7 @@ def list_kept_warnings(plane: ControlPlane) -> list[Problem]:
 
 def explain_kept(plane: ControlPlane, pool: NodePoolState) -> Problem | None:
     """Return why outdated machines of the pool stay, with the remedy; None if all of them are replaced."""
-    spec, memory = pool.spec, (plane.memory.pools or {}).get(pool.name, PoolMemory())
+    spec, memory = pool.spec, plane.memory.pool(pool.name)
     is_spec_final = not pool.problems and not (memory.baseline and memory.baseline.is_recovering)
     if plane.record is None or pool.deleting or spec.size_limit == 0 or not is_spec_final:
         return None
@@ -35,7 +34,7 @@ def explain_kept(plane: ControlPlane, pool: NodePoolState) -> Problem | None:
     machines = [
         machine
         for machine in plane.machines_by_pool.get(pool.name, ())
-        if machine.instance_id not in plane.memory.held
+        if not plane.is_held(machine.instance_id)
     ]
     specs = None if is_stopped else plane.specs
     due = {machine.instance_id for machine in select_replaced(machines, spec, memory, specs, None)}

@@ -11,9 +11,8 @@ from pydantic import ValidationError
 
 from wdrip import names
 from wdrip.models.api.node_pool import NodeMarks
-from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.control_plane import ControlPlane
-from wdrip.planning.pools.machines import join_deadline
+from wdrip.planning.pools.machines import has_launch_ended, join_deadline
 from wdrip.planning.pools.outdated import find_rollout
 from wdrip.planning.pools.spec import find_pool_problems
 
@@ -47,12 +46,12 @@ def find_stale_nodes(plane: ControlPlane) -> dict[str, tuple[str, str]]:
             continue
         for machine in plane.machines_by_pool.get(pool.name, ()):
             node = plane.nodes.get(machine.node_name)
-            attempt = plane.memory.last(machine.instance_id, StepKind.GROW_POOLS)
+            has_ended = has_launch_ended(plane, machine)
             if node is None or node.paused or node.deleted is not None:
                 continue
             # A new Node gets its annotation from the step GrowPools. Skip the Node while that step may still
             # be running: it has recorded no attempt yet, and the deadline for the join has not passed.
-            joining = not node.last_applied and not attempt and plane.at < join_deadline(plane, machine)
+            joining = not node.last_applied and not has_ended and plane.at < join_deadline(plane, machine)
             applied = node.last_applied or pool_memory.first_marks
             if not joining and applied != desired:
                 stale[node.name] = applied, desired

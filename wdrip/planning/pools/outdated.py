@@ -18,7 +18,10 @@ from wdrip.models.change_state.findings import Finding
 from wdrip.models.cluster.digests import DesiredSpecs
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import MachineState, NodePoolState
-from wdrip.models.reconcile.memory import Attempt, KnownMachine, Memory, Outcome, PoolMemory, pool_group
+from wdrip.models.reconcile.attempt import Attempt, Outcome, pool_group
+from wdrip.models.reconcile.machine import KnownMachine
+from wdrip.models.reconcile.memory import Memory
+from wdrip.models.reconcile.pool_memory import PoolMemory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.pools.baseline import is_enforced, list_missed
@@ -132,13 +135,13 @@ def count_outdated(record: ClusterRecord, memory: Memory, pool: StoredObject) ->
         spec = NodePoolSpec.read(pool.spec)
     except InvalidInput:
         return 0
-    pool_memory = (memory.pools or {}).get(pool.name, PoolMemory())
+    pool_memory = memory.pool(pool.name)
     return len(select_outdated(pool_machines, spec, pool_memory, DesiredSpecs.of(record)))
 
 
 def find_rollout(plane: ControlPlane, pool: NodePoolState) -> Rollout:
     """Return the state of the pool's rollout. Requires an observation whose Nodes could be read."""
-    due = [machine for machine in find_due(plane, pool) if machine.instance_id not in plane.memory.held]
+    due = [machine for machine in find_due(plane, pool) if not plane.is_held(machine.instance_id)]
     awaits_replacements = _lacks_last_machine(plane, pool)
     if not due and not awaits_replacements:
         return Rollout()
@@ -217,7 +220,10 @@ def _list_replaceable(
         failures = len(failed_removals[machine.instance_id])
         return ready, not cordoned, unsafe, failures, machine.created, machine.instance_id
 
-    skipped = {*plane.memory.paused_machines, *(machine.instance_id for machine in held)}
+    skipped = {
+        *plane.memory.select(lambda known: known.is_paused),
+        *(machine.instance_id for machine in held),
+    }
     return tuple(
         machine
         for machine in sorted(outdated, key=order)
@@ -383,4 +389,4 @@ def is_failed_removal(attempt: Attempt) -> bool:
 
 
 def _read_memory(plane: ControlPlane, pool: NodePoolState) -> PoolMemory:
-    return (plane.memory.pools or {}).get(pool.name, PoolMemory())
+    return plane.memory.pool(pool.name)

@@ -12,7 +12,8 @@ from wdrip.models.api.conditions import Reason
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.observation.cluster import ClusterObservation, MachineState, NodePoolState
 from wdrip.models.reconcile.decision import Decision, Launch, Wait, first_of
-from wdrip.models.reconcile.memory import Memory, PoolMemory, Reclaim
+from wdrip.models.reconcile.machine import Reclaim
+from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.pools import grow
 from wdrip.planning.pools.context import PoolContext
@@ -82,11 +83,11 @@ def count_replacements(plane: ControlPlane, pool: NodePoolState) -> int:
     """Return how many machines to launch so that the pool has its size once the reclaimed ones are gone."""
     size, autoscaling = pool.desired, pool.spec.autoscaling
     if autoscaling is not None:
-        pool_memory = (plane.memory.pools or {}).get(pool.name, PoolMemory())
+        pool_memory = plane.memory.pool(pool.name)
         # `pool_memory.size` is the autoscaler's last decision.
         size = min(max(size, pool_memory.size or 0), autoscaling.max)
     machines = plane.machines_by_pool.get(pool.name, ())
-    staying = sum(machine.instance_id not in plane.memory.held for machine in machines)
+    staying = sum(not plane.is_held(machine.instance_id) for machine in machines)
     return 0 if pool.deleting else max(size - staying, 0)
 
 

@@ -12,8 +12,8 @@ from wdrip.models.base.refusal import describe_failure
 from wdrip.models.change_state.change import RolloutStatus
 from wdrip.models.observation.cluster import MachineState, NodePoolState
 from wdrip.models.observation.workload import PoolObservation
+from wdrip.models.reconcile.attempt import Outcome
 from wdrip.models.reconcile.decision import Act, Decision, Settled, Wait
-from wdrip.models.reconcile.memory import Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.system_events import find_due
@@ -69,8 +69,8 @@ def check_new_machines(context: PoolContext) -> Act | None:
 
     def was_checked(machine: MachineState) -> bool:
         """True if a rollout launched the machine successfully, which includes the connectivity test."""
-        launch = context.plane.memory.last(machine.instance_id, StepKind.GROW_POOLS)
-        return launch is not None and launch.rollout and launch.outcome is Outcome.DONE
+        launch = context.plane.memory.machine(machine.instance_id).steps.launch
+        return launch is not None and launch.rollout and not launch.failed
 
     # A failed step may have left a working machine. Once that has passed, no surge machine is needed.
     _, max_unavailable = context.limits if context.refusal else context.declared_limits
@@ -87,8 +87,9 @@ def replace_next(context: PoolContext) -> Decision:
     rollout, name, due = context.rollout, context.pool.name, context.rollout.due
     if not rollout.replaceable:
         return Settled()
-    held = context.plane.memory.held
-    being_healed = (machine for machine in context.machines.unhealthy if machine.instance_id not in held)
+    being_healed = (
+        machine for machine in context.machines.unhealthy if not context.plane.is_held(machine.instance_id)
+    )
     if unhealthy := select_staying(context, being_healed):
         return _wait_for_healing(context, unhealthy)
     if context.pool.spec.autoscaling is not None and context.scaling is None:

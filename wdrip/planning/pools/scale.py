@@ -345,7 +345,7 @@ def _report_unhealthy(context: PoolContext) -> Wait | Settled:
     unhealthy = [
         machine
         for machine in context.machines.unhealthy
-        if machine.is_confirmed and machine.instance_id not in plane.memory.held
+        if machine.is_confirmed and not plane.is_held(machine.instance_id)
     ]
     if not unhealthy:
         return Settled()

@@ -15,14 +15,15 @@ from wdrip.models.base.refusal import describe_failure
 from wdrip.models.base.text import MAX_TEXT_LENGTH, singular_or_plural
 from wdrip.models.observation.cluster import ApiRead, MachineState, NodePoolState
 from wdrip.models.observation.workload import NodeLoad
+from wdrip.models.reconcile.attempt import Attempt
 from wdrip.models.reconcile.decision import Act, Decision, Target, Wait
-from wdrip.models.reconcile.memory import Attempt, PoolMemory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts import symptoms
 from wdrip.planning.facts.advice import advise_replacement
 from wdrip.planning.facts.circuit_breakers import TRIP_THRESHOLD, is_tripped
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.remediation import CONFIRM_AFTER
+from wdrip.planning.facts.retries import SETUP_STEPS
 from wdrip.planning.facts.system_events import find_due, find_near
 from wdrip.planning.facts.topology import describe_machines, instance_of
 from wdrip.planning.gates.crds import describe_crd_problem
@@ -34,8 +35,8 @@ from wdrip.planning.pools.grow import MAX_LAUNCHES
 from wdrip.planning.pools.held import explain_hold
 from wdrip.planning.pools.machines import (
     classify_machines,
-    find_failed_setup,
     has_failed_rollout,
+    has_failed_setup,
     join_deadline,
 )
 from wdrip.planning.pools.outdated import find_rollout
@@ -253,9 +254,9 @@ def _find_protected_by_breaker(context: PoolContext, failed: Sequence[MachineSta
     had_node = [
         machine
         for machine in failed
-        if machine.instance_id in plane.memory.joined
+        if plane.memory.machine(machine.instance_id).joined
         and not has_failed_rollout(plane, machine)
-        and not find_failed_setup(plane, machine)
+        and not has_failed_setup(plane, machine)
     ]
     return had_node if is_tripped(len(had_node), len(machines.all) - len(machines.held)) else []
 
@@ -272,8 +273,8 @@ def _report_circuit_breaker(context: PoolContext, protected: Sequence[MachineSta
 
 
 def _describe_failed_launch(plane: ControlPlane, machine: MachineState) -> str:
-    if attempt := find_failed_setup(plane, machine):
-        return f"failed in the set-up: {attempt.detail}"
+    if has_failed_setup(plane, machine):
+        return f"failed in the set-up: {plane.last_error(machine.instance_id, *SETUP_STEPS)}"
     if has_failed_rollout(plane, machine):
         return f"failed in the rollout: {plane.last_error(machine.instance_id, StepKind.GROW_POOLS)}"
     minutes = (join_deadline(plane, machine) - machine.created) // timedelta(minutes=1)
@@ -365,7 +366,7 @@ def _list_held_surplus(
     plane: ControlPlane, pool: NodePoolState, active: Sequence[MachineState]
 ) -> list[MachineState]:
     """Return the machines with local data that remain too many after a requested scale-down or deletion."""
-    requested = (plane.memory.pools or {}).get(pool.name, PoolMemory()).ordered_removals
+    requested = plane.memory.pool(pool.name).ordered_removals
     count = len(active) if pool.deleting else requested or 0
     held = [machine for machine in active if plane.why_data_held(machine)] if count else []
     return _sort_held(held)[: max(0, count - (len(active) - len(held)))]
@@ -405,7 +406,7 @@ def _sort_for_removal(context: PoolContext) -> list[MachineState]:
             # It was launched for a volume, and is empty until that volume's pod starts.
             machine.zone_id in context.facts.disk_zones,
             # A machine that has just joined again is empty, but a user may have repaired its data disk.
-            bool(machine.data_disks and context.plane.memory.last(machine.instance_id, StepKind.JOIN_WORKER)),
+            bool(machine.data_disks and context.plane.memory.machine(machine.instance_id).steps.join),
             machine.instance_id not in outdated,
             maintenance_rank.get(machine.instance_id, len(events)),
             machine.node_name not in cordoned,

@@ -12,9 +12,10 @@ from datetime import datetime, timedelta
 
 from wdrip.models.api.node_pool import AutoscalingBounds
 from wdrip.models.observation.cluster import MachineState, NodePoolState
-from wdrip.models.reconcile.memory import Outcome, pool_group
+from wdrip.models.reconcile.attempt import pool_group
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.facts.known_machines import was_removed_by_wdrip
 from wdrip.planning.facts.system_events import find_near
 from wdrip.planning.pools.machines import classify_machines, find_replacements
 from wdrip.planning.pools.outdated import find_rollout
@@ -69,14 +70,14 @@ def with_effective_size(plane: ControlPlane, pool: NodePoolState) -> NodePoolSta
 def is_being_removed(plane: ControlPlane, machine: MachineState) -> bool:
     """True if the machine's removal has begun and has not been abandoned."""
     node = plane.nodes.get(machine.node_name)
-    last_removal = plane.memory.last(machine.instance_id, StepKind.SHRINK_POOL)
     if node is None or node.deleted is not None:
         # ECS still lists a deleted machine for a moment.
-        return last_removal is not None and last_removal.outcome is Outcome.DONE
+        return was_removed_by_wdrip(plane.memory, machine.instance_id)
     if not node.is_ready or not node.cordoned_by_wdrip:
         return False
     if plane.is_left_cordoned(machine.instance_id):
         return False  # The cordon comes from a Drain step, not from shrinking the pool.
+    last_removal = plane.memory.last(machine.instance_id, StepKind.SHRINK_POOL)
     if last_removal is None:
         return True
     # An earlier removal may have failed to uncordon the Node, so only a newer cordon shows a new removal.

@@ -8,9 +8,9 @@ from wdrip.models.api.conditions import Reason
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.observation.cluster import NodePoolState
 from wdrip.models.observation.workload import PoolObservation, VolumeState
+from wdrip.models.reconcile.attempt import RETENTION
 from wdrip.models.reconcile.decision import Wait
 from wdrip.models.reconcile.local_data import FORGOTTEN, NodeData
-from wdrip.models.reconcile.memory import RETENTION
 from wdrip.models.reconcile.pool_facts import SpotVolume, SpotVolumes
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.known_machines import was_removed_by_wdrip

@@ -8,8 +8,8 @@ from wdrip.models.api.node_pool import NodePoolStatus, PoolPhase
 from wdrip.models.base.refusal import describe_failure
 from wdrip.models.observation.cluster import NodePoolState
 from wdrip.models.observation.workload import PoolObservation, ScalingDecision
+from wdrip.models.reconcile.attempt import Attempt, Outcome
 from wdrip.models.reconcile.decision import Act, Decision, Settled, Wait
-from wdrip.models.reconcile.memory import Attempt, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.impaired_nodes import describe_missing_network

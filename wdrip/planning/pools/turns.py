@@ -4,8 +4,8 @@ from collections.abc import Sequence
 from datetime import timedelta
 from itertools import chain, zip_longest
 
+from wdrip.models.reconcile.attempt import pool_group
 from wdrip.models.reconcile.decision import Act, Decision, Target
-from wdrip.models.reconcile.memory import pool_group
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.pools import grow

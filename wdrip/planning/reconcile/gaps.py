@@ -22,8 +22,8 @@ from wdrip.models.observation.cluster import (
     Observed,
 )
 from wdrip.models.observation.workload import NodeCapacity, PoolObservation, ScalingDecision
+from wdrip.models.reconcile.attempt import Outcome, pool_group
 from wdrip.models.reconcile.decision import Decision, Settled, Wait, first_of
-from wdrip.models.reconcile.memory import Outcome, PoolMemory, pool_group
 from wdrip.models.reconcile.shortfall import IMPAIRED_NODES
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.change.proxy_mode import count_turns_left
@@ -316,7 +316,7 @@ class _Pool:
                 if len(usable) >= size:
                     return None
                 message = f"{len(usable)} of {size} machines accept pods"
-                if held := [one for one in machines.active if one.instance_id in plane.memory.held]:
+                if held := [one for one in machines.active if plane.is_held(one.instance_id)]:
                     message += f", and only {MAX_HELD} held ones get a replacement: {plane.why_held(held[0])}"
                 decision = Wait(message=message)
         gone = _find_gone(plane)
@@ -353,7 +353,7 @@ class _Pool:
         A held machine does count, because holding it is no progress either.
         """
         plane = self.plane
-        memory = (plane.memory.pools or {}).get(self.pool.name, PoolMemory())
+        memory = plane.memory.pool(self.pool.name)
         pool = for_new_machines(self.pool, memory, plane.config)
         return {machine.instance_id for machine in find_due(plane, pool)} if pool else set()
 

@@ -22,7 +22,6 @@ def list_candidates(plane: ControlPlane, observed: Observed) -> list[Sequence[Ma
     """
     ids = [machine.instance_id for machine in plane.observation.machines]
     near_maintenance = {event.instance_id for event in find_near(plane.memory, ids, plane.at)}
-    # `memory.held` lists the broken worker nodes that stay because of their local volumes.
     at_risk = {*near_maintenance, *plane.memory.held}
     groups: list[Sequence[MachineState]] = []
     if _may_remove_master(plane) or any(master.id in at_risk for master in plane.masters):
@@ -61,7 +60,10 @@ def _list_pool_groups(
 def _only_joined(plane: ControlPlane, groups: list[Sequence[MachineState]]) -> list[Sequence[MachineState]]:
     """Leave out the machines that never joined, which have neither pods nor volumes, and empty groups."""
     with_node = (machine for machine in plane.observation.machines if machine.node_name in plane.nodes)
-    joined = {*plane.memory.joined, *(machine.instance_id for machine in with_node)}
+    joined = {
+        *plane.memory.select(lambda known: known.joined),
+        *(machine.instance_id for machine in with_node),
+    }
     groups = [[machine for machine in group if machine.instance_id in joined] for group in groups]
     return [group for group in groups if group]
 

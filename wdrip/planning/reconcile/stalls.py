@@ -12,8 +12,9 @@ from datetime import datetime, timedelta
 from wdrip.models.api.conditions import Reason
 from wdrip.models.base.event_kind import EventKind
 from wdrip.models.base.text import abbreviate_list
+from wdrip.models.reconcile.attempt import Attempt, Outcome, pool_group
 from wdrip.models.reconcile.decision import Act, QuorumLost, Wait
-from wdrip.models.reconcile.memory import Attempt, Memory, Outcome, pool_group
+from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.problem import Problem
 from wdrip.models.reconcile.shortfall import Shortfall
 from wdrip.models.reconcile.step_kind import StepKind

@@ -192,7 +192,7 @@ def _list_master_faults(plane: ControlPlane, members: Sequence[EtcdMember]) -> I
         is_joining = not master.is_backend and plane.at < master.machine.created + JOIN_DEADLINE
         for symptom, fault in _MASTER_SYMPTOMS.items():
             is_expected = is_joining and symptom == symptoms.UNREADY
-            if master.id in plane.memory.joined and plane.since(symptom, master.id) and not is_expected:
+            if plane.memory.machine(master.id).joined and plane.since(symptom, master.id) and not is_expected:
                 yield fault.format(master.id)
 
 

@@ -15,8 +15,8 @@ from wdrip.models.base.text import abbreviate_list
 from wdrip.models.change_state.change import StageKind
 from wdrip.models.change_state.rotation import Rotation, with_trust
 from wdrip.models.observation.cluster import MachineState, NodeState
+from wdrip.models.reconcile.attempt import MASTERS, Attempt, Outcome
 from wdrip.models.reconcile.decision import Act, Decision, Settled, Target, Wait
-from wdrip.models.reconcile.memory import MASTERS, Attempt, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.etcd.quorum import ChangeKind
 from wdrip.planning.facts.control_plane import ControlPlane

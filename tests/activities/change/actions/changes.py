@@ -5,13 +5,13 @@ from typing import Any
 
 from activities.store.memory import write_memory
 from tests.world.networks import config_with
+from tests.world.planes import marked
 from tests.world.stocked import PACKAGE
 from wdrip.models.change.transitions import begin_change, finish_stage, record_for_action, stop_change
 from wdrip.models.change_state.change import Change, ChangeStage, StageKind
 from wdrip.models.change_state.template import Template
 from wdrip.models.cluster.record import ClusterRecord, Endpoints
 from wdrip.models.package import PackageEntry
-from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.stored_memory import StoredMemory
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
@@ -70,5 +70,5 @@ def given_up(record: ClusterRecord, template: Template) -> ClusterRecord:
 
 def hold(clients: Any, record: ClusterRecord, *instance_ids: str) -> None:
     """Store a memory in which these machines are held."""
-    stored = StoredMemory(cluster_uid=record.uid, version=1, at=NOW, memory=Memory(held=instance_ids))
+    stored = StoredMemory(cluster_uid=record.uid, version=1, at=NOW, memory=marked(held=instance_ids))
     write_memory(clients, record.key, stored)

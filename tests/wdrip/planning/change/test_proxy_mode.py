@@ -15,6 +15,7 @@ from tests.wdrip.planning.change.clusters import (
     package,
     upgrade,
 )
+from tests.world.planes import marked
 from tests.world.planned import PlannedCluster
 from wdrip import names
 from wdrip.errors import InvalidInput
@@ -23,9 +24,9 @@ from wdrip.models.change.plan import ChangeRequest
 from wdrip.models.change.transitions import apply_step, begin_change, finish_stage, stop_change
 from wdrip.models.change_state.change import Change, ChangePhase, ChangeStage, StageKind
 from wdrip.models.cluster.digests import master_digest, worker_digest
+from wdrip.models.reconcile.attempt import Attempt, Outcome
 from wdrip.models.reconcile.cause import Cause
 from wdrip.models.reconcile.decision import Act, Wait
-from wdrip.models.reconcile.memory import Attempt, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.change.plan import plan_request
 from wdrip.planning.change.proxy_mode import count_turns_left
@@ -184,7 +185,7 @@ def test_stage_does_not_wait_for_a_broken_machine_that_is_held():
     switching = Switching()
     held = switching.host(switching.workers[0])
     held.status = "Stopped"
-    switching.world.memory = switching.world.memory.model_copy(update={"held": (held.id,)})
+    switching.world.memory = marked(switching.world.memory, held=[held.id])
     switching.run()
     assert switching.record.change.phase is ChangePhase.DONE and switching.workers[0] not in switching.turns
 

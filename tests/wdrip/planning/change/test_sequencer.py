@@ -11,9 +11,9 @@ from wdrip.models.change.transitions import apply_step, begin_change, finish_sta
 from wdrip.models.change_state.change import Change, ChangePhase, ChangeStage, StageKind
 from wdrip.models.cluster.digests import master_digest
 from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.reconcile.attempt import Attempt, Outcome
 from wdrip.models.reconcile.cause import Cause
 from wdrip.models.reconcile.decision import Settled, Wait
-from wdrip.models.reconcile.memory import Attempt, Outcome
 from wdrip.models.reconcile.pause import Pause
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.change.sequencer import change_conditions

@@ -7,6 +7,7 @@ import pytest
 from tests.world.examples import example_config
 from tests.world.existing import add_running_cluster
 from tests.world.planes import plane
+from tests.world.planners import with_verdict
 from tests.world.world import World
 from wdrip.models.cluster.reference import ListedCluster
 from wdrip.models.reconcile.members import Health
@@ -24,7 +25,9 @@ def world():
 
 def measure(world, memory=None, **changes):
     observation = world.cluster.observed(world.index["k8s"], Memory()).observation
-    samples = measure_observation("k8s", plane(observation.model_copy(update=changes), memory), 5)
+    samples = measure_observation(
+        "k8s", with_verdict(plane(observation.model_copy(update=changes), memory)), 5
+    )
     found = {sample.metric.removeprefix("wdrip_"): sample.value for sample in samples}
     assert found.pop("cluster_observed_timestamp_seconds") == observation.at.timestamp()
     return found

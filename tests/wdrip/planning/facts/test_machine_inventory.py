@@ -8,13 +8,14 @@ import pytest
 
 from tests.world.cluster import SimulatedCluster
 from tests.world.machines import Host, Node
-from tests.world.planes import plane, record
+from tests.world.planes import list_joined, plane, record
 from tests.world.planners import plan_pools
 from wdrip import names
 from wdrip.models.cluster.record import MachineRecord
 from wdrip.models.observation.cluster import Discovery, Observed
+from wdrip.models.reconcile.attempt import Attempt, Outcome, pool_group
 from wdrip.models.reconcile.decision import Act, Decision, Wait
-from wdrip.models.reconcile.memory import Attempt, Memory, Outcome, pool_group
+from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.circuit_breakers import CONFIRM_GONE_AFTER
 from wdrip.planning.facts.known_machines import retain_workers
@@ -367,7 +368,7 @@ def test_recovery_in_place_preserves_that_new_workers_have_joined() -> None:
         history.worker(f"young{number}")
     history.watch(timedelta(minutes=2))
     history.memory = retain_workers(history.memory)
-    assert set(history.memory.machines) == set(history.workers) == set(history.memory.joined)
+    assert set(history.memory.machines) == set(history.workers) == list_joined(history.memory)
     delete_worker_nodes(history)
     assert_restarts_then_trips(history)
 
@@ -382,7 +383,7 @@ def test_recovery_preserves_only_the_memory_of_existing_workers() -> None:
     history.observe()
     here = retain_workers(history.memory)
     assert set(here.machines) == set(others)
-    assert set(here.joined) == set(others) - {launched}
+    assert list_joined(here) == set(others) - {launched}
     assert here.attempts == ()
 
 
@@ -456,10 +457,10 @@ def test_gone_machines_are_dropped_from_the_memory_after_a_day() -> None:
         history.cluster.nodes.pop(next(name for name in history.cluster.nodes if name.endswith(instance_id)))
     history.observe()
     assert set(workers) <= set(history.memory.machines)
-    assert set(workers) <= set(history.memory.joined)
+    assert set(workers) <= list_joined(history.memory)
     history.cluster.advance(timedelta(hours=25))
     history.observe()
-    assert set(history.memory.machines) == set(history.masters) == set(history.memory.joined)
+    assert set(history.memory.machines) == set(history.masters) == list_joined(history.memory)
     # The version before wrote less, the version after writes more.
     stored = history.memory.model_dump(mode="json")
     assert Memory.model_validate({key: value for key, value in stored.items() if key != "machines"})

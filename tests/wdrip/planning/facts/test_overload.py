@@ -5,16 +5,17 @@ from datetime import timedelta
 import pytest
 
 from tests.world.load import ANSWERED, CALM, HTTP_ERROR, REFUSED, STARVED, TIMED_OUT, load_output
-from tests.world.planes import config, plane
+from tests.world.planes import config, marked, plane
 from tests.world.planned import NOW, RECORD, PlannedCluster
 from tests.world.planners import plan_healing, with_verdict
 from wdrip.models.api.conditions import ConditionType, Reason
 from wdrip.models.base.text import MAX_TEXT_LENGTH
 from wdrip.models.observation.cluster import Observed
+from wdrip.models.reconcile.attempt import Attempt, Outcome
 from wdrip.models.reconcile.decision import Act, Settled, Wait
 from wdrip.models.reconcile.load import LoadCheck, MasterLoad
 from wdrip.models.reconcile.members import EtcdMember, Health
-from wdrip.models.reconcile.memory import Attempt, CertificateEnd, Memory, Outcome
+from wdrip.models.reconcile.memory import CertificateEnd, Memory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.nodes.load import parse_load
 from wdrip.planning.facts.control_plane import ControlPlane
@@ -215,7 +216,7 @@ def test_the_load_is_measured_only_while_something_is_wrong(symptom, age, is_slo
 
     def is_due(minutes):
         loads = {"i-m": MasterLoad(requested=NOW - minutes * MINUTE)}
-        memory = Memory(joined=("i-m",), first_seen=first_seen, loads=loads)
+        memory = marked(Memory(first_seen=first_seen, loads=loads), joined=["i-m"])
         assert not list_overloaded(memory, NOW)
         return is_check_due(memory, "i-m", NOW, is_slow=is_slow)
 

@@ -100,7 +100,7 @@ def test_a_paused_node_and_a_cluster_with_a_broken_master_are_left_alone():
     cluster, (worker,) = pool_of(1)
     due, broken, _ = cluster.masters()
     announce(cluster, worker, due)
-    cluster.memory = cluster.memory.model_copy(update={"paused_machines": (worker.id,)})
+    cluster.nodes[worker.node_name].paused = True
     broken.fault = StepKind.RESTART_SERVICES
     cluster.turn()
     assert not isinstance(plan(cluster).chosen, Act)

@@ -10,8 +10,9 @@ from tests.world.planned import RECORD, PlannedCluster
 from tests.world.planners import plan_healing
 from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.cluster import ApiRead
+from wdrip.models.reconcile.attempt import Attempt, Outcome
 from wdrip.models.reconcile.decision import Act, Target, Wait
-from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
+from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.symptoms import refresh_memory
 from wdrip.planning.gates.backoff import MAX_PAUSE, MAX_REPEATS, Pacer, count_repeat, drop_finished_repeats

@@ -4,15 +4,17 @@ import pytest
 
 from tests.wdrip.planning.pods_and_nodes import NOW
 from tests.wdrip.planning.pools.observations import ZONES, a_pool, attempt, machine, ready, seen
-from tests.world.planes import config, plane, record
+from tests.world.planes import config, marked, plane, record
 from tests.world.planned import PlannedCluster
 from tests.world.planners import plan_masters, plan_pool
 from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.cluster import Discovery
 from wdrip.models.observation.workload import PoolObservation
+from wdrip.models.reconcile.attempt import Outcome
 from wdrip.models.reconcile.decision import Act, Settled
 from wdrip.models.reconcile.members import Health
-from wdrip.models.reconcile.memory import Memory, Outcome, PoolMemory, Stall
+from wdrip.models.reconcile.memory import Memory
+from wdrip.models.reconcile.pool_memory import PoolMemory, Stall
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.gates.machine_guards import guard_step
@@ -23,7 +25,7 @@ STRATEGY = {"maxSurge": 0, "maxUnavailable": 2}
 
 def plan(pool, other, health=Health.HEALTHY, joining=(), **remembered):
     nodes = [ready(PAUSED, health, paused=True), ready(other)]
-    memory = Memory(paused_machines=("i-1",), pools={"a": PoolMemory(**remembered)})
+    memory = marked(Memory(pools={"a": PoolMemory(**remembered)}), paused=["i-1"])
     found = ControlPlane(seen([pool], [PAUSED, other, *joining], nodes), memory, config(), record(NOW))
     return guard_step(found, plan_pool(found, pool, PoolObservation(), ZONES))
 
@@ -62,7 +64,7 @@ def plan_beside_a_master_that_was_paused_during_its_drain(replicas):
     cluster.cordon(master.node_name, True)
     cluster.nodes[master.node_name].paused = True
     drain = attempt(master.id, StepKind.DRAIN, Outcome.DONE, 0)
-    return plan_masters(plane(cluster.look(), Memory(attempts=(drain,), paused_machines=(master.id,))))
+    return plan_masters(plane(cluster.look(), marked(Memory(attempts=(drain,)), paused=[master.id])))
 
 
 def test_the_cordon_of_a_paused_master_is_no_pending_work_and_holds_no_scaling():

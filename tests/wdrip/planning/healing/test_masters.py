@@ -10,8 +10,9 @@ from tests.wdrip.planning.healing_helpers import ORDER, assert_converges, last_w
 from tests.world.machines import ZONES, Host
 from tests.world.planes import plane
 from tests.world.planned import PlannedCluster
+from wdrip.models.reconcile.attempt import MASTERS, Attempt, Outcome
 from wdrip.models.reconcile.decision import Settled, Wait
-from wdrip.models.reconcile.memory import MASTERS, Attempt, Memory, Outcome
+from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.etcd.quorum import ChangeKind
 from wdrip.planning.facts.symptoms import refresh_memory

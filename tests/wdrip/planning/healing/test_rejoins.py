@@ -10,14 +10,15 @@ from tests.world.planes import plane
 from tests.world.planners import heal_workers, plan_pool
 from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.workload import NodeLoad, PoolObservation
+from wdrip.models.reconcile.attempt import Outcome
 from wdrip.models.reconcile.decision import Act, Settled
 from wdrip.models.reconcile.local_data import NodeData
 from wdrip.models.reconcile.members import Health
-from wdrip.models.reconcile.memory import Memory, Outcome
+from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.symptoms import refresh_memory
 from wdrip.planning.gates.pause import record_pauses
-from wdrip.planning.healing.workers import record_held
+from wdrip.planning.healing.holds import record_held
 
 POOL = a_pool(1, infra={"dataDisks": [{"size": "40G", "type": "cloud_essd", "mountPath": "/mnt/data"}]})
 DAMAGED, STAND_IN = (machine(number).model_copy(update={"data_disks": 1}) for number in (1, 2))

@@ -6,9 +6,9 @@ import pytest
 
 from tests.wdrip.planning.masters.leased import LeasedCluster, leased
 from wdrip.models.api.conditions import ConditionType
+from wdrip.models.reconcile.attempt import Attempt, Outcome
 from wdrip.models.reconcile.cause import Cause
 from wdrip.models.reconcile.decision import Act, Settled
-from wdrip.models.reconcile.memory import Attempt, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.blockers import find_problems
 from workflows.cluster.steps import make_failed_attempts

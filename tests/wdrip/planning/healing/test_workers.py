@@ -7,10 +7,12 @@ import pytest
 
 from tests.wdrip.planning.healing_helpers import ORDER, last_wait, pool_of, remediations
 from tests.world.machines import ZONES, Node
+from tests.world.planes import list_joined, marked
 from tests.world.planned import PlannedCluster
 from wdrip import names
+from wdrip.models.reconcile.attempt import Attempt, Outcome
 from wdrip.models.reconcile.decision import Settled, Wait
-from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
+from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.remediation import GRACE_PERIODS, REMEDIATIONS, UNHEALTHY_AFTER, next_remediation
 from wdrip.planning.facts.symptoms import refresh_memory
@@ -244,7 +246,7 @@ def test_no_worker_is_remediated_while_the_api_server_is_down() -> None:
     assert {act.target.instance_id for act in cluster.log} <= {master.id for master in cluster.masters()}
     cluster.api_up = True
     # Waiting starts again: kubelets need a moment as well.
-    cluster.memory = Memory(joined=cluster.memory.joined)
+    cluster.memory = marked(joined=list_joined(cluster.memory))
     assert isinstance(cluster.decide(), Wait)
 
 

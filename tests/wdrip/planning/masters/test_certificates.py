@@ -6,9 +6,10 @@ from tests.wdrip.planning.masters.certificates import DAY, HOUR, certificates_ex
 from tests.world.planes import config
 from tests.world.planned import PlannedCluster
 from wdrip.models.observation.cluster import Observed
+from wdrip.models.reconcile.attempt import Attempt, Outcome
 from wdrip.models.reconcile.decision import Act, Settled
 from wdrip.models.reconcile.members import Health
-from wdrip.models.reconcile.memory import Attempt, CertificateEnd, Outcome
+from wdrip.models.reconcile.memory import CertificateEnd
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.masters.certificates import certificates_to_read, describe_expiry, expires_soon
 from wdrip.planning.reconcile.decide import decide

@@ -8,14 +8,15 @@ from hypothesis import strategies as st
 
 from tests.wdrip.planning.healing_helpers import assert_converges
 from tests.world.machines import ZONES
-from tests.world.planes import plane
+from tests.world.planes import plane, with_attempts
 from tests.world.planned import PlannedCluster
 from tests.world.planners import plan_masters
 from wdrip.models.observation.cluster import MasterSetState
+from wdrip.models.reconcile.attempt import Attempt, Outcome
 from wdrip.models.reconcile.decision import Act, Settled, Wait
 from wdrip.models.reconcile.master_replicas import check_replicas
 from wdrip.models.reconcile.members import Health
-from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
+from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.symptoms import refresh_memory
 from wdrip.planning.masters.backup_first import SHORT_BACKUP_SECONDS
@@ -68,12 +69,8 @@ def test_one_of_two_new_masters_fails_to_join_the_control_plane() -> None:
     assert both == (one.id, other.id)
     cluster.delete_node(one.node_name)
     failed = cluster.memory.attempts[-2].model_copy(update={"outcome": Outcome.FAILED})
-    cluster.memory = cluster.memory.model_copy(
-        update={
-            "joined": (),
-            "attempts": (*cluster.memory.attempts[:-2], failed, cluster.memory.attempts[-1]),
-        }
-    )
+    attempts = (*cluster.memory.attempts[:-2], failed, cluster.memory.attempts[-1])
+    cluster.memory = cluster.memory.model_copy(update={"attempts": attempts, "machines": {}})
     assert_converges(cluster)
     alone = [act.target.instance_ids for act in cluster.log if act.step is StepKind.JOIN_CONTROL_PLANE]
     assert alone == [both, (one.id,)]
@@ -179,7 +176,7 @@ def test_when_no_zone_has_stock_the_reason_is_reported() -> None:
     assert wait.reason_code == "LaunchFailed"
     assert wait.until is not None and "broken on purpose" in wait.reason
     over = tuple(attempt.model_copy(update={"over_quota": True}) for attempt in cluster.memory.attempts)
-    cluster.memory = cluster.memory.model_copy(update={"attempts": over})
+    cluster.memory = with_attempts(cluster.memory, over)
     cluster.advance(-timedelta(seconds=1))
     assert cluster.decide().reason_code == "QuotaExceeded"
 
@@ -423,7 +420,7 @@ def test_learner_whose_join_has_failed_does_not_vote_until_a_join_succeeds(failu
         cluster.turn()
     *earlier, join = cluster.memory.attempts
     failed = join.model_copy(update={"outcome": Outcome.FAILED})
-    cluster.memory = cluster.memory.model_copy(update={"attempts": (*earlier, failed)})
+    cluster.memory = with_attempts(cluster.memory, (*earlier, failed))
     cluster.failing = {StepKind.JOIN_ETCD: failures - 1}
     assert_converges(cluster)
     steps = [step for step in cluster.steps() if step is not StepKind.BACK_UP]
@@ -435,7 +432,7 @@ def test_learner_whose_join_was_interrupted_does_not_vote_until_the_join_is_repe
     cluster = PlannedCluster.of(1, 2)
     while StepKind.JOIN_ETCD not in cluster.steps():
         cluster.turn()
-    cluster.memory = cluster.memory.model_copy(update={"attempts": cluster.memory.attempts[:-1]})
+    cluster.memory = with_attempts(cluster.memory, cluster.memory.attempts[:-1])
     assert_converges(cluster)
     steps = [step for step in cluster.steps() if step is not StepKind.BACK_UP]
     assert steps[1:4] == [StepKind.JOIN_ETCD, StepKind.JOIN_ETCD, StepKind.PROMOTE_MEMBER]

@@ -4,16 +4,16 @@ from datetime import timedelta
 
 import pytest
 
-from tests.activities.change.planned import Plan
 from tests.world.planes import config
 from tests.world.planned import PlannedCluster
 from wdrip.models.observation.cluster import ApiRead, Observed
+from wdrip.models.reconcile.attempt import Attempt, Outcome
 from wdrip.models.reconcile.decision import Act, Settled, Wait
 from wdrip.models.reconcile.members import EtcdMember
-from wdrip.models.reconcile.memory import Attempt, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.etcd.space import describe_database_size
 from wdrip.planning.reconcile.decide import decide
+from wdrip.planning.reconcile.findings import Plan
 
 GIB = 1024**3
 

@@ -14,9 +14,10 @@ from tests.world.planned import PlannedCluster
 from wdrip.models.api.conditions import Reason
 from wdrip.models.config.quorum_loss import QuorumLossPolicy
 from wdrip.models.observation.cluster import UNKNOWN_STATUS, ClusterObservation
+from wdrip.models.reconcile.attempt import Attempt, Outcome
 from wdrip.models.reconcile.decision import Act, QuorumLost, Settled, Wait
 from wdrip.models.reconcile.members import Health
-from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
+from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.models.recovery.plan import RecoveryPlan
 from wdrip.planning.facts.symptoms import refresh_memory

@@ -5,7 +5,6 @@ from datetime import timedelta
 
 import pytest
 
-from tests.activities.change.planned import Plan
 from tests.wdrip.planning.change.clusters import cluster, upgrade
 from tests.wdrip.planning.healing_helpers import assert_converges
 from tests.world.effects import Effects
@@ -22,6 +21,7 @@ from wdrip.models.reconcile.system_events import SystemEvent, SystemEvents
 from wdrip.planning.facts.symptoms import refresh_memory
 from wdrip.planning.masters.held import make_hold_tag
 from wdrip.planning.reconcile.decide import decide
+from wdrip.planning.reconcile.findings import Plan
 
 DATA = NodeData(volumes=(LocalVolume(name="pv-1", claim="shop/data", pods=("shop/db-0",)),))
 UNKNOWN = NodeData(unknown="cannot list the volumes")

@@ -12,10 +12,10 @@ from wdrip.models.observation.cluster import (
     NodePoolState,
     NodeState,
 )
+from wdrip.models.reconcile.attempt import Attempt, Outcome, pool_group
 from wdrip.models.reconcile.cause import Cause
 from wdrip.models.reconcile.decision import Act, Decision
 from wdrip.models.reconcile.members import Health
-from wdrip.models.reconcile.memory import Attempt, Outcome, pool_group
 from wdrip.models.reconcile.step_kind import StepKind
 
 DEFINED = (

@@ -5,6 +5,7 @@ import pytest
 from tests.wdrip.planning.change.clusters import cluster
 from tests.wdrip.planning.pools.observations import ZONES, a_pool, machine, removed, seen
 from tests.world.networks import config_with
+from tests.world.planes import marked
 from tests.world.planners import plan_pool
 from wdrip.errors import InvalidInput
 from wdrip.models.api.conditions import Reason
@@ -12,7 +13,6 @@ from wdrip.models.api.node_pool import NodePoolSpec
 from wdrip.models.cluster.digests import pool_digest
 from wdrip.models.observation.workload import PoolObservation
 from wdrip.models.reconcile.decision import Wait
-from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.pools.spec import find_spec_problems, find_tag_count_problems
 
@@ -100,7 +100,7 @@ def test_rollout_without_surge_removes_no_machine_for_a_spec_that_cannot_be_laun
     pool = a_pool(2, strategy={"maxSurge": 0, "maxUnavailable": 2})
     outdated = [machine(number).model_copy(update={"spec": "cluster.earlier"}) for number in (1, 2)]
     record = cluster()
-    plane = ControlPlane(seen([pool], outdated), Memory(joined=("i-1", "i-2")), record.config, record)
+    plane = ControlPlane(seen([pool], outdated), marked(joined=("i-1", "i-2")), record.config, record)
     assert removed(plan_pool(plane, pool, PoolObservation(), ZONES)) == ["i-1", "i-2"]
     refusal = "spec.infra.disk.kmsKeyId: the region has no KMS key key-2"
     decision = plan_pool(plane, pool, PoolObservation(refusal=refusal), ZONES)

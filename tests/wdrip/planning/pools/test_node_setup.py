@@ -19,6 +19,7 @@ from tests.wdrip.planning.pools.observations import (
     removed,
     seen,
 )
+from tests.world.planes import marked
 from tests.world.planners import heal_workers, plan_pool
 from wdrip.errors import InvalidInput
 from wdrip.models.api.conditions import Reason
@@ -27,18 +28,20 @@ from wdrip.models.cluster.digests import DesiredSpecs, tag_with_new_disk, worker
 from wdrip.models.config.node_setup import NodeSetup
 from wdrip.models.observation.cluster import Observed
 from wdrip.models.observation.workload import NodeTaint, PoolObservation
+from wdrip.models.reconcile.attempt import Outcome
 from wdrip.models.reconcile.cause import Cause
 from wdrip.models.reconcile.decision import Settled
 from wdrip.models.reconcile.local_data import NodeData
 from wdrip.models.reconcile.members import Health
-from wdrip.models.reconcile.memory import Memory, Outcome, PoolMemory
+from wdrip.models.reconcile.memory import Memory
+from wdrip.models.reconcile.pool_memory import PoolMemory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.change.machines import require_used_setups
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.machine_inventory import LookupResult, MachineInventory
 from wdrip.planning.facts.symptoms import refresh_memory
 from wdrip.planning.gates.machine_guards import plan_tags
-from wdrip.planning.healing.workers import record_held
+from wdrip.planning.healing.holds import record_held
 from wdrip.planning.pools.autoscaler.plan import plan_autoscaling
 from wdrip.planning.pools.autoscaler.template import GPU
 from wdrip.planning.pools.machines import classify_machines
@@ -51,7 +54,7 @@ RECORD = cluster(edits=NAMED)
 
 def plan(setup, machines, *attempts):
     pool = a_pool(len(machines) or 1, setup=setup)
-    memory = Memory(attempts=attempts, joined=tuple(one.instance_id for one in machines))
+    memory = marked(Memory(attempts=attempts), joined=tuple(one.instance_id for one in machines))
     return plan_pool(
         ControlPlane(seen([pool], machines), memory, RECORD.config), pool, PoolObservation(), ZONES
     )
@@ -155,7 +158,7 @@ def test_gpus_and_startup_taints_get_the_time_that_the_setup_took(taints, join_m
 
 def test_new_memory_does_not_take_a_machine_in_its_setup_for_joined():
     observation = seen([a_pool(2)], [machine(1, minutes=12), machine(2)], [])
-    assert refresh_memory(Memory(), observation, {}, timedelta(minutes=5)).joined == ("i-2",)
+    assert list_joined(refresh_memory(Memory(), observation, {}, timedelta(minutes=5))) == {"i-2"}
 
 
 def test_join_that_fails_slowly_is_given_up():

@@ -21,7 +21,7 @@ from tests.wdrip.planning.pools.observations import (
     removed,
     seen,
 )
-from tests.world.planes import plane
+from tests.world.planes import marked, plane
 from tests.world.planners import plan_pool, plan_pools
 from wdrip.models.observation.cluster import (
     Discovery,
@@ -30,9 +30,11 @@ from wdrip.models.observation.cluster import (
     NodeState,
 )
 from wdrip.models.observation.workload import NodeLoad, PoolObservation, ScalingDecision
+from wdrip.models.reconcile.attempt import Attempt, Outcome
 from wdrip.models.reconcile.decision import Act, Decision, Settled, Wait
+from wdrip.models.reconcile.machine import KnownMachine
 from wdrip.models.reconcile.members import Health
-from wdrip.models.reconcile.memory import Attempt, KnownMachine, Memory, Outcome
+from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.pools.backoff import why_unavailable, why_zonal_launch_failed, why_zone_is_unavailable
 from wdrip.planning.pools.grow import MAX_LAUNCHES
@@ -49,7 +51,7 @@ def plan(
     facts: PoolObservation | None = None,
     scaling: ScalingDecision | None = None,
 ) -> Decision:
-    memory = Memory(attempts=attempts, joined=joined)
+    memory = marked(Memory(attempts=attempts), joined=joined)
     return plan_pool(
         plane(seen([pool], machines, nodes), memory), pool, facts or PoolObservation(), ZONES, scaling
     )
@@ -160,7 +162,9 @@ def test_machines_are_classified_by_state(
 ) -> None:
     one = machine(1, minutes=minutes)
     nodes = [] if node is None else [ready(one, node)]
-    found = classify_machines(plane(seen([], [one], nodes), Memory(attempts=attempts, joined=joined)), "a")
+    found = classify_machines(
+        plane(seen([], [one], nodes), marked(Memory(attempts=attempts), joined=joined)), "a"
+    )
     assert getattr(found, state) == (one,)
     assert found.all == (one,)
 

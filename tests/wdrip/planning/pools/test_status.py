@@ -11,8 +11,9 @@ from tests.world.planners import plan_pool
 from wdrip.models.api.node_pool import Condition, DrainPolicy, NodePoolStatus, PoolPhase
 from wdrip.models.observation.cluster import MachineState, NodePoolState
 from wdrip.models.observation.workload import PoolObservation, ScalingDecision
+from wdrip.models.reconcile.attempt import Attempt, Outcome
 from wdrip.models.reconcile.members import Health
-from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
+from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.pools.drain import plan_drain
 from wdrip.planning.pools.status import pool_status

@@ -16,9 +16,12 @@ from wdrip.models.observation.workload import (
     VolumeState,
     Workload,
 )
+from wdrip.models.reconcile.attempt import Outcome
 from wdrip.models.reconcile.cause import Cause
 from wdrip.models.reconcile.decision import Act
-from wdrip.models.reconcile.memory import KnownMachine, Memory, Outcome, PoolMemory
+from wdrip.models.reconcile.machine import KnownMachine
+from wdrip.models.reconcile.memory import Memory
+from wdrip.models.reconcile.pool_memory import PoolMemory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.pools.disk_zones import simulate_move

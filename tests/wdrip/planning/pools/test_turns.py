@@ -11,8 +11,9 @@ from tests.world.planes import plane
 from tests.world.planners import plan_pools
 from wdrip.models.api.node_pool import DrainPolicy
 from wdrip.models.observation.workload import PoolObservation
+from wdrip.models.reconcile.attempt import Outcome
 from wdrip.models.reconcile.decision import Act, Target
-from wdrip.models.reconcile.memory import Memory, Outcome
+from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.pools.drain import drain_start_time
 from wdrip.planning.pools.machines import classify_machines

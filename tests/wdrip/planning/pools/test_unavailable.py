@@ -6,13 +6,15 @@ import pytest
 
 from tests.wdrip.planning.pods_and_nodes import NOW
 from tests.wdrip.planning.pools.observations import ZONES, a_pool, machine, ready, seen
-from tests.world.planes import config, record
+from tests.world.planes import config, marked, record
 from tests.world.planners import plan_pool
 from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.workload import PoolObservation
+from wdrip.models.reconcile.attempt import Attempt, Outcome, pool_group
 from wdrip.models.reconcile.decision import Act
 from wdrip.models.reconcile.members import Health
-from wdrip.models.reconcile.memory import Attempt, Memory, Outcome, PoolMemory, pool_group
+from wdrip.models.reconcile.memory import Memory
+from wdrip.models.reconcile.pool_memory import PoolMemory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.control_plane import ControlPlane
 
@@ -35,10 +37,10 @@ def plan(
     is_paused = obstacle == "paused"
     memory = Memory(
         attempts=(failure,) * {"paused": 0, "in backoff": 1, "out of retries": 3}[obstacle],
-        paused_machines=("i-1",) * is_paused + ("i-2",) * second_is_paused_and_broken,
-        joined=("i-1", "i-2"),
         pools={"a": PoolMemory()},
     )
+    paused = ("i-1",) * is_paused + ("i-2",) * second_is_paused_and_broken
+    memory = marked(memory, joined=("i-1", "i-2"), paused=paused)
     pool = a_pool(2, strategy={"maxSurge": 0, "maxUnavailable": unavailable})
     second = ready(SECOND, unschedulable=is_draining, cordoned_by_wdrip=is_draining)
     if second_is_paused_and_broken:

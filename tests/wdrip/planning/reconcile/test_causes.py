@@ -7,10 +7,11 @@ import pytest
 from tests.wdrip.planning.pods_and_nodes import NOW, ago
 from tests.world.planes import plane
 from wdrip.models.observation.cluster import ClusterObservation
+from wdrip.models.reconcile.attempt import Attempt, Outcome, pool_group
 from wdrip.models.reconcile.cause import Cause
 from wdrip.models.reconcile.decision import Act
 from wdrip.models.reconcile.members import Health
-from wdrip.models.reconcile.memory import Attempt, Memory, Outcome, pool_group
+from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.retries import last_refusal
 from wdrip.planning.pools.backoff import find_launch_failures, write_backoff

@@ -6,9 +6,10 @@ from types import SimpleNamespace
 import pytest
 
 from wdrip.models.api.conditions import Reason
+from wdrip.models.reconcile.attempt import Attempt, Outcome, pool_group
 from wdrip.models.reconcile.cause import Cause
 from wdrip.models.reconcile.decision import Wait
-from wdrip.models.reconcile.memory import Attempt, Memory, Outcome, pool_group
+from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.reconcile.gaps import Gap
 from wdrip.planning.reconcile.stalls import _explain

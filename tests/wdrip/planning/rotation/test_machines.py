@@ -8,8 +8,8 @@ from tests.world.planned import NOW, RECORD, PlannedCluster
 from wdrip import names
 from wdrip.models.api.conditions import Reason
 from wdrip.models.change_state.rotation import Rotation, RotationPhase, Trust
+from wdrip.models.reconcile.attempt import Attempt, Outcome
 from wdrip.models.reconcile.decision import Act, Settled, Target
-from wdrip.models.reconcile.memory import Attempt, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.symptoms import refresh_memory

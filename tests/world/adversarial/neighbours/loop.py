@@ -17,8 +17,9 @@ from tests.world.adversarial.neighbours.rules import SharedJudge
 from tests.world.adversarial.neighbours.timeline import Timeline, WorkerKilled
 from wdrip.errors import StalledError, TemporaryError, WdripError
 from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.reconcile.attempt import Attempt
 from wdrip.models.reconcile.decision import Act
-from wdrip.models.reconcile.memory import Attempt, Memory
+from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
 from workflows.cluster import steps
 from workflows.common.run_activity import HEARTBEAT_TIMEOUT, RETRY

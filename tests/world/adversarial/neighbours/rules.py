@@ -15,8 +15,8 @@ from tests.world.adversarial.neighbours.pods import Pod
 from tests.world.adversarial.neighbours.refusals import Write
 from tests.world.adversarial.rules import Judge
 from tests.world.machines import Host
+from wdrip.models.reconcile.attempt import Attempt, Outcome
 from wdrip.models.reconcile.decision import Act
-from wdrip.models.reconcile.memory import Attempt, Outcome
 from wdrip.planning.facts.retries import RECENT
 
 WORK_BOUND = timedelta(minutes=25)

@@ -491,7 +491,7 @@ def test_a_worker_that_was_broken_without_data_is_not_held_although_the_backup_l
         hosts = [*stage.cluster.masters(), *stage.cluster.workers(POOL)]
         host = next(one for one in stage.sound(POOL) if not stage.cluster.data_on(one.node_name))
         stage.happen([Breaks(0, hosts.index(host), StepKind.DELETE_MACHINE, Part.KUBELET)])
-        stage.run(15 * MINUTE, until=lambda: host.id in stage.loop.memory.empty_machines)
+        stage.run(15 * MINUTE, until=lambda: stage.loop.memory.machine(host.id).empty)
         stage.cluster.delete_node(host.node_name)
         recover(stage, monkeypatch, Forget.MASTERS)
         stage.run(60 * MINUTE, until=lambda: host.id not in stage.cluster.hosts)
@@ -527,7 +527,8 @@ def test_a_restored_ready_condition_ends_a_hold_only_if_the_kubelet_runs(
             host.fault = None
         recover(stage, monkeypatch, Forget.MASTERS)
         stage.run(15 * MINUTE)
-        assert stage.loop.memory.lost_volumes == stage.loop.memory.held == (() if is_repaired else (host.id,))
+        with_lost_volumes = tuple(stage.loop.memory.select(lambda known: known.lost_volumes))
+        assert with_lost_volumes == stage.loop.memory.held == (() if is_repaired else (host.id,))
 
 
 def test_a_worker_whose_node_was_lost_is_not_rebooted_while_the_circuit_breaker_is_tripped(monkeypatch):

@@ -21,8 +21,9 @@ from wdrip.models.observation.workload import (
     UnplacedPod,
     Workload,
 )
+from wdrip.models.reconcile.attempt import Outcome, pool_group
 from wdrip.models.reconcile.local_data import NodeData
-from wdrip.models.reconcile.memory import Memory, Outcome, PoolMemory, pool_group
+from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.pools import backoff
@@ -261,7 +262,7 @@ def _describe_pool(
     healing = [
         machine
         for machine in machines.unhealthy
-        if machine.zone_id not in plane.disrupted_zones and machine.instance_id not in plane.memory.held
+        if machine.zone_id not in plane.disrupted_zones and not plane.is_held(machine.instance_id)
     ]
     count = Counter(machine.zone_id for machine in machines.active)
     zones = zones_for(pool.spec, plane.config.iaas.all_zones)
@@ -353,7 +354,7 @@ def _find_zone_labels(nodes: Sequence[NodeCapacity], machines: Sequence[MachineS
 
 def _load_state(memory: Memory, pool: NodePoolState) -> AutoscalingMemory:
     """Return what the autoscaler remembers about the pool from earlier passes."""
-    previous, group = (memory.pools or {}).get(pool.name, PoolMemory()), pool_group(pool.name)
+    previous, group = memory.pool(pool.name), pool_group(pool.name)
     done = [item for item in memory.attempts if item.group == group and item.outcome is Outcome.DONE]
 
     def last_finished(step: StepKind) -> datetime | None:

@@ -4,11 +4,45 @@ Every failure that leaves a client or an activity is one of these three, so that
 retry from what needs the user's action.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from enum import StrEnum
+from typing import Self
+
+
+class Denial(StrEnum):
+    """Why the cloud denied a request."""
+
+    CREDENTIALS = "credentials"
+    """It does not accept the access key, its secret or its token."""
+    PERMISSION = "permission"
+    """The credentials are valid, but lack a permission."""
+    ACCOUNT = "account"
+    """The account owes money, or its balance is too low."""
 
 
 class WdripError(Exception):
     """A failure with a message for the user."""
+
+    denial: Denial | None = None
+    """Set if the cloud has denied a request. Such a failure says nothing about a machine or a spec."""
+
+    def denied(self, denial: Denial | None) -> Self:
+        self.denial = denial
+        return self
+
+
+def list_causes(error: BaseException | None) -> Iterator[BaseException]:
+    """Yield the error, and each one during whose handling the previous one was raised."""
+    while error is not None:
+        yield error
+        error = error.__cause__ or error.__context__
+
+
+def find_denial(error: BaseException | None) -> Denial | None:
+    """Return why the cloud has denied the request that led to this error; None if it has denied none."""
+    return next(
+        (one.denial for one in list_causes(error) if isinstance(one, WdripError) and one.denial), None
+    )
 
 
 class PermanentError(WdripError):
@@ -42,6 +76,10 @@ class BehindError(PermanentError):
 
 class SetupFailedError(PermanentError):
     """A file or a command of the user's `nodeSetup` has failed on a machine."""
+
+
+class UnresponsiveError(PermanentError):
+    """A machine does not start, or takes no commands."""
 
 
 class OutdatedError(PermanentError):

@@ -45,7 +45,7 @@ def await_node(api: ClusterApi, name: str) -> None:
             node = api.node(name)
         except TemporaryError as error:
             # The load balancer may not have found the API server healthy yet.
-            return Pending(seen=str(error))
+            return Pending.after(error)
         if node is None:
             return Pending(seen="not registered yet")
         return node.is_ready or Pending(seen=node.not_ready or "no Ready condition yet")

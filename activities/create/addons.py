@@ -184,7 +184,7 @@ class AddonWatch:
             observation = self._observe()
         except TemporaryError as error:
             self._runs = None
-            return Pending(seen=str(error))
+            return Pending.after(error)
         self.problems = observation.problems
         now = time.monotonic()
         if observation.problems:

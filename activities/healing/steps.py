@@ -93,7 +93,7 @@ class MachineSteps:
                     raise
                 # A webhook or policy rejected a request. Return that as a failed attempt: if it were raised,
                 # Temporal would retry until the deadline and block all other steps.
-                return StepResult(attempts=(make_attempt(task, Outcome.FAILED, str(error)),))
+                return StepResult(attempts=(make_attempt(task, Outcome.FAILED, error),))
         outcome = Outcome.DONE if result.outcome is DrainOutcome.EMPTY else Outcome.FAILED
         blocked_by = result.blocked[0].budget if result.blocked else ""
         # Omit the advice for pools that `result.message` has: healing continues even if pods are left.

@@ -9,7 +9,7 @@ from activities.support import clock
 from activities.support.waiting import Pending, wait_for
 from wdrip import names
 from wdrip.clients.ecs import EcsClient, Instance
-from wdrip.errors import PermanentError, TemporaryError, WdripError
+from wdrip.errors import PermanentError, TemporaryError, UnresponsiveError, WdripError
 from wdrip.models.cluster.record import ClusterRecord, MachineRecord
 from wdrip.models.observation.cluster import Discovery, MachineState, RetiredMachine
 from wdrip.planning.facts.machine_inventory import LookupResult
@@ -20,6 +20,7 @@ STOPPED_SECONDS = 60
 """How long a machine that was started may still be shown as stopped."""
 
 _CHECK_CONSOLE = "check the machine in the ECS console"
+_NO_RESPONSE = Pending(seen="no response yet", unresponsive=True)
 
 
 def cluster_tags(record: ClusterRecord) -> dict[str, str]:
@@ -108,7 +109,7 @@ def await_running(ecs: EcsClient, instance_id: str) -> Instance:
     instance = _await_up(ecs, instance_id)
 
     def responds() -> bool | Pending:
-        return ecs.assistant_ready(instance_id) or Pending(seen="no response yet")
+        return ecs.assistant_ready(instance_id) or _NO_RESPONSE
 
     wait_for(f"the Cloud Assistant of {instance_id}", responds, _CHECK_CONSOLE)
     return instance
@@ -128,7 +129,7 @@ def responds_after_boot(ecs: EcsClient, instance_id: str, seconds: float) -> boo
         is_ready = ecs.assistant_ready(instance_id)
         if is_ready and (old_heartbeat is None or ecs.assistant_heartbeat(instance_id) != old_heartbeat):
             return True
-        return False if monotonic() - running_since > seconds else Pending(seen="no response yet")
+        return False if monotonic() - running_since > seconds else _NO_RESPONSE
 
     return wait_for(f"the Cloud Assistant of {instance_id}", responds, _CHECK_CONSOLE)
 
@@ -142,7 +143,7 @@ def start_when_possible(ecs: EcsClient, instance_id: str) -> None:
             try:
                 ecs.start_instance(instance_id)
             except TemporaryError as error:
-                return Pending(seen=str(error))
+                return Pending.after(error)
         return True
 
     wait_for(f"{instance_id} to accept a start", start, _CHECK_CONSOLE)
@@ -157,9 +158,9 @@ def _await_up(ecs: EcsClient, instance_id: str) -> Instance:
         if instance is None:
             return Pending(seen="not listed yet")
         if instance.status == "Stopped" and monotonic() - started > STOPPED_SECONDS:
-            raise PermanentError(f"machine {instance_id} is still stopped; {_CHECK_CONSOLE}")
+            raise UnresponsiveError(f"machine {instance_id} is still stopped; {_CHECK_CONSOLE}")
         if instance.status != "Running" or not instance.private_ip:
-            return Pending(seen=instance.status)
+            return Pending(seen=instance.status, unresponsive=instance.status != "Running")
         return instance
 
     return wait_for(f"{instance_id} to run", is_running, _CHECK_CONSOLE)

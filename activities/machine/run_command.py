@@ -16,7 +16,7 @@ from activities.support.waiting import Pending, check_deadline, pause, quick_int
 from wdrip.clients.ecs import EcsClient
 from wdrip.clients.ecs_assistant import CommandResult
 from wdrip.clients.errors import CredentialsError, ForbiddenError, QuotaExceededError, ThrottledError
-from wdrip.errors import InvalidInput, PermanentError, TemporaryError, WdripError
+from wdrip.errors import InvalidInput, PermanentError, TemporaryError, UnresponsiveError, WdripError
 from wdrip.models.base.log_reference import QUOTE_BYTES, append_log_reference
 from wdrip.models.base.text import truncate_bytes
 from wdrip.models.package import AddonEntry, PackageEntry
@@ -99,7 +99,7 @@ def run_operation(
             if start_within is None:
                 raise
             # The command never reached the machine, so this time must not count against it.
-            check_deadline(timer.what, str(error), _CHECK_LOG)
+            check_deadline(timer.what, Pending.after(error), _CHECK_LOG)
             pause(error.retry_after or 1)
             timer.reset()
             continue
@@ -189,10 +189,10 @@ class _StartTimer:
         self._since = datetime.now(UTC)
 
     def check(self, seen: str) -> None:
-        """Raise PermanentError if the limit has passed."""
+        """Raise UnresponsiveError if the limit has passed."""
         if self._limit is not None and datetime.now(UTC) - self._since >= self._limit:
             seconds = self._limit.total_seconds()
-            raise PermanentError(
+            raise UnresponsiveError(
                 f"{self.what}: Cloud Assistant did not start the command within {seconds:.0f} s; "
                 f"last seen: {seen}"
             )
@@ -212,7 +212,7 @@ def _run_launcher(
             return result
         seen = "not delivered yet" if result is None else f"{result.status}: {_last_line(result.output)}"
         timer.check(seen)
-        return Pending(seen=seen)
+        return Pending(seen=seen, unresponsive=result is None or result.status in ("Pending", "Scheduled"))
 
     return wait_for(f"{operation.name} on {instance_id}", poll, _CHECK_LOG)
 
@@ -232,7 +232,7 @@ def _send_launcher(
 def _check_deadline(operation: NodeOperation, instance_id: str, log: str) -> None:
     """If the activity's deadline has passed, store the log so far and raise PermanentError."""
     try:
-        check_deadline(f"{operation.name} on {instance_id}", log_tail(log), _CHECK_LOG)
+        check_deadline(f"{operation.name} on {instance_id}", Pending(seen=log_tail(log)), _CHECK_LOG)
     except PermanentError as error:
         raise PermanentError(with_stored_log(str(error), operation.name, log)) from None
 

@@ -14,7 +14,7 @@ from activities.objects.store import OVERWRITTEN, attempt_prefix, open_lists, re
 from activities.objects.writer import ObjectWriter
 from activities.support.clients import ActivityGroup
 from activities.support.parallel import run_parallel
-from activities.support.waiting import check_deadline, pause, raise_if_cancelled
+from activities.support.waiting import Pending, check_deadline, pause, raise_if_cancelled
 from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.objects.reports import (
     MAX_SAMPLES,
@@ -175,5 +175,7 @@ def _refuse_without_claim(step: RestoreStep, refused: set[Key]) -> RestoreStep:
 def _restore(writer: ObjectWriter, step: RestoreStep) -> RestoredObject:
     # A cancellation ends the restore before the next object.
     raise_if_cancelled()
-    check_deadline("the objects to be restored", step.planned.full_name, "repeat the restore for the rest")
+    check_deadline(
+        "the objects to be restored", Pending(seen=step.planned.full_name), "repeat the restore for the rest"
+    )
     return writer.restore(step)

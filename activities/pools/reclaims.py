@@ -100,7 +100,7 @@ class ReclaimSteps(ActivityGroup):
                     return _drain_node(api, ecs, machine, recall_mounts(self._clients, record.key))
             except TemporaryError as error:
                 # Temporal would retry only after the other drains have ended, which may be too late.
-                return Pending(seen=str(error))
+                return Pending.after(error)
 
         try:
             return wait_for(f"the drain of {instance_id}", try_once, "its pods end with the machine")

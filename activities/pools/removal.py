@@ -126,10 +126,12 @@ def remove_machine(
         is_final = isinstance(error, PermanentError) or extract_refusal(error) is not None
         if not is_final:
             raise
-        return make_attempt(task, Outcome.FAILED, str(error), subject=instance_id, not_deletable=True)
+        return make_attempt(task, Outcome.FAILED, error, subject=instance_id, not_deletable=True)
 
 
-def keep_for_workloads(task: StepCall, instance_id: str, why: str, *, starting: bool = False) -> Attempt:
+def keep_for_workloads(
+    task: StepCall, instance_id: str, why: str | WdripError, *, starting: bool = False
+) -> Attempt:
     """Return the failed attempt for a machine that is kept because its pods might not run elsewhere."""
     cause = Cause.from_error(why).model_copy(update={"workloads": True, "starting": starting})
     attempt = make_attempt(task, Outcome.FAILED, why, subject=instance_id, not_deletable=bool(cause.refusal))

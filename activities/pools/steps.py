@@ -45,7 +45,7 @@ from wdrip.clients.ecs_catalogue import is_image_family
 from wdrip.clients.ecs_options import MachineOptions
 from wdrip.clients.errors import OutOfStockError, QuotaExceededError
 from wdrip.clients.kubernetes.objects.custom_resources import node_pool_state
-from wdrip.errors import PermanentError, SetupFailedError
+from wdrip.errors import PermanentError
 from wdrip.models.api.resources import POOL_FINALIZER
 from wdrip.models.cluster.digests import tag_with_new_disk, worker_tag
 from wdrip.models.cluster.record import InfrastructureOutputs
@@ -117,7 +117,7 @@ class PoolSteps:
             # Only a `watched` removal waits for its evicted pods to become Ready elsewhere.
             batch = begin_batch(self._clients, task, pool) if target.watched and pool else Batch()
         except PermanentError as error:
-            kept = (keep_for_workloads(task, instance_id, str(error)) for instance_id in target.instance_ids)
+            kept = (keep_for_workloads(task, instance_id, error) for instance_id in target.instance_ids)
             return StepResult(attempts=tuple(kept))
         attempts = self._remove_machines(task, pool, batch)
         end_batch(self._clients, task, batch)
@@ -192,11 +192,9 @@ class PoolSteps:
             return make_attempt(
                 task,
                 Outcome.FAILED,
-                str(error),
+                error,
                 subject=subject,
                 group=group,
-                over_quota=isinstance(error, QuotaExceededError),
-                in_setup=isinstance(error, SetupFailedError),
                 only_in=launch.zone_id if required_zone_failed else "",
                 rollout=launch.rollout,
                 replaces=launch.replaces,

@@ -29,7 +29,7 @@ class RecoveryEndpoint(ActivityGroup):
                 node = api.node(name)
             except TemporaryError as error:
                 # The load balancer may not know yet which backends are healthy.
-                return Pending(seen=str(error))
+                return Pending.after(error)
             # Do not require Ready: that was checked before, and admission may now reject the kubelet.
             return node is not None or Pending(seen="no such Node")
 

@@ -102,7 +102,7 @@ class RecoveryWorkers(ActivityGroup):
             try:
                 late = expected - list_reconnected()
             except TemporaryError as error:
-                return Pending(seen=str(error))
+                return Pending.after(error)
             return Pending(seen=f"not back: {abbreviate_list(sorted(late))}") if late else True
 
         with cluster_api(self._clients, task.record) as api:

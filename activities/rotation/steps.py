@@ -111,7 +111,7 @@ def _annotate(api: ClusterApi, name: str, value: str) -> None:
             if extract_refusal(error) is not None:
                 raise
             # The load balancer may not have found the restarted API server healthy yet.
-            return Pending(seen=str(error))
+            return Pending.after(error)
 
     if any(node.credentials != value for node in wait_for("the API server", write, "check the masters")):
         raise PermanentError(f"a webhook or another tool removes {names.ANNOTATION_CREDENTIALS} from {name}")

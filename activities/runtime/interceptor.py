@@ -30,6 +30,7 @@ from wdrip.errors import (
     TakenOverError,
     TemporaryError,
     WdripError,
+    find_denial,
 )
 from wdrip.models.base.refusal import find_refusal
 from wdrip.models.base.text import truncate
@@ -83,8 +84,10 @@ class _Inbound(ActivityInboundInterceptor):
         except WdripError as error:
             failure = translate(error)
             _log.warning("%s of %s failed: %s", info.activity_type, info.workflow_id, failure.message)
-            # Drop the cause: Temporal would write all of its text to the history.
-            raise failure from None
+            # Replace the cause: Temporal would write all of its text to the history. The details of a failure
+            # are public, so the denial travels here. See `workflows.common.failures.find_cause`.
+            denial = find_denial(error)
+            raise failure from (ApplicationError(denial.value, type=failures.DENIED) if denial else None)
         except TemporalError:
             raise
         except Exception as error:  # noqa: BLE001 - whatever it is, its text must not grow the history

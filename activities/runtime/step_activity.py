@@ -13,7 +13,7 @@ from activities.support import clock
 from activities.support.clients import Clients
 from activities.tasks import StepResult, StepTask
 from wdrip.clients.errors import QuotaExceededError, extract_refusal
-from wdrip.errors import OutdatedError, PermanentError, SetupFailedError, StalledError, WdripError
+from wdrip.errors import OutdatedError, PermanentError, StalledError, WdripError
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord
 from wdrip.models.reconcile.attempt import Attempt, Outcome
 from wdrip.models.reconcile.cause import Cause
@@ -97,29 +97,19 @@ def run_attempt_on(task: StepCall, subject: str, work: Callable[[], str | None])
     except WdripError as error:
         if not isinstance(error, PermanentError) and extract_refusal(error) is None:
             raise
-        over_quota = isinstance(error, QuotaExceededError)
-        return make_attempt(
-            task,
-            Outcome.FAILED,
-            str(error),
-            subject=subject,
-            over_quota=over_quota,
-            in_setup=isinstance(error, SetupFailedError),
-        )
+        return make_attempt(task, Outcome.FAILED, error, subject=subject)
     return make_attempt(task, Outcome.DONE, detail, subject=subject)
 
 
 def make_attempt(
     task: StepCall,
     outcome: Outcome,
-    detail: str = "",
+    detail: str | WdripError = "",
     *,
     subject: str | None = None,
     group: str | None = None,
     blocked_by: str = "",
     not_deletable: bool = False,
-    over_quota: bool = False,
-    in_setup: bool = False,
     only_in: str = "",
     rollout: bool = False,
     replaces: str = "",
@@ -134,11 +124,11 @@ def make_attempt(
         started=activity.info().scheduled_time,
         finished=clock.now(),
         outcome=outcome,
-        detail=detail,
-        cause=Cause.from_error(detail).model_copy(update={"setup": in_setup}) if detail else Cause(),
+        detail=str(detail),
+        cause=Cause.from_error(detail) if detail else Cause(),
         blocked_by=blocked_by,
         not_deletable=not_deletable,
-        over_quota=over_quota,
+        over_quota=isinstance(detail, QuotaExceededError),
         only_in=only_in,
         rollout=rollout,
         replaces=replaces,

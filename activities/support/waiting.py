@@ -2,13 +2,13 @@
 
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
-from typing import TypeVar
+from typing import Self, TypeVar
 
-from pydantic import BaseModel
+from pydantic import BaseModel, Field
 from temporalio import activity
 from temporalio.exceptions import CancelledError
 
-from wdrip.errors import PermanentError
+from wdrip.errors import Denial, PermanentError, UnresponsiveError, WdripError, find_denial
 
 FIRST_INTERVAL = 0.3
 SHORT_INTERVAL = 0.1
@@ -37,6 +37,14 @@ class Pending(BaseModel):
     """What a probe returns while the wait must continue. `seen` says what it observed."""
 
     seen: str
+    unresponsive: bool = Field(default=False, exclude=True)
+    """True while a machine does not start, or takes no commands."""
+    denial: Denial | None = Field(default=None, exclude=True)
+
+    @classmethod
+    def after(cls, error: WdripError) -> Self:
+        """Continue the wait although the probe has failed."""
+        return cls(seen=str(error), denial=find_denial(error))
 
 
 def deadline() -> datetime:
@@ -46,12 +54,13 @@ def deadline() -> datetime:
     return info.scheduled_time + limit - min(MARGIN, limit / 10)
 
 
-def check_deadline(what: str, seen: str, remedy: str) -> None:
+def check_deadline(what: str, pending: Pending, remedy: str) -> None:
     """Raise PermanentError if the activity's deadline has passed. See `wait_for` for the arguments."""
     now = datetime.now(UTC)
     if now >= deadline():
         waited = timedelta(seconds=int((now - activity.info().scheduled_time).total_seconds()))
-        raise PermanentError(f"waited {waited} for {what}; last seen: {seen}; {remedy}")
+        error = UnresponsiveError if pending.unresponsive else PermanentError
+        raise error(f"waited {waited} for {what}; last seen: {pending.seen}; {remedy}").denied(pending.denial)
 
 
 def wait_for(what: str, probe: Callable[[], Result | Pending], remedy: str) -> Result:
@@ -65,7 +74,7 @@ def wait_for(what: str, probe: Callable[[], Result | Pending], remedy: str) -> R
         result = probe()
         if not isinstance(result, Pending):
             return result
-        check_deadline(what, result.seen, remedy)
+        check_deadline(what, result, remedy)
         activity.heartbeat(WaitHeartbeat(waiting_for=what, since=since, until=deadline(), seen=result.seen))
         elapsed = (datetime.now(UTC) - since).total_seconds()
         pause(min(MAX_INTERVAL, max(quick_interval(elapsed), elapsed * SHARE_OF_ELAPSED)))

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any
 
-from wdrip.errors import InvalidInput, PermanentError, TemporaryError, UnreachableError, WdripError
+from wdrip.errors import Denial, InvalidInput, PermanentError, TemporaryError, UnreachableError, WdripError
 from wdrip.models.base.refusal import Refusal, find_refusal
 
 THROTTLE_SECONDS = 15.0
@@ -55,6 +55,8 @@ _ACCOUNT = re.compile(
     r"|RealNameAuthentication|ResourceControl|SecurityRisk|^UserDisable$"
 )
 """Codes of an account that owes money, is not verified, or is restricted."""
+_IN_ARREARS = re.compile(r"Account\.Arrearage|DiskInArrears|NotEnoughBalance|InsufficientBalance")
+"""Not `InstanceExpired`: a machine whose subscription has expired must get a replacement."""
 _LOCKED = re.compile(r"LockedForSecurity|DeletionProtection|EniLinked")
 _NOT_FOUND = re.compile(r"NotFound|NotExists?$|NoSuch(Key|Bucket|Resource|Upload|Version)|InstanceNotExists")
 _SKEW = re.compile(r"InvalidTimeStamp|RequestTimeTooSkewed")
@@ -109,6 +111,8 @@ class CredentialsError(UnreachableError):
     """There are no valid credentials now. A command reports it as invalid input. A worker retries, because
     the credentials may be renewed, and could not roll anything back without them."""
 
+    denial = Denial.CREDENTIALS
+
     def __init__(self, field: str, problem: str, remedy: str) -> None:
         super().__init__(f"{field}: {problem}; {remedy}")
         self.field = field
@@ -116,11 +120,13 @@ class CredentialsError(UnreachableError):
         self.remedy = remedy
 
     def refusal(self) -> InvalidInput:
-        return InvalidInput(self.field, self.problem, self.remedy)
+        return InvalidInput(self.field, self.problem, self.remedy).denied(self.denial)
 
 
 class KeyRejectedError(InvalidInput):
     """The cloud does not accept the access key or its token."""
+
+    denial = Denial.CREDENTIALS
 
     def __init__(self, code: str) -> None:
         remedy = "add its securityToken" if code.startswith("Missing") else "check the access key"
@@ -227,11 +233,12 @@ def classify(error: BaseException, action: str) -> WdripError:
     text = f"cannot {action}: {' '.join(part for part in (code, message) if part)}"
     if code == "NotSupported" and _SAME_STACK.search(message):
         return NothingToChangeError(text)
-    return (
+    classified = (
         _find_missing_permission(error, f"cannot {action}: {code}")
         or _find_configuration_error(code, message)
         or _classify_code(code, _status(error), text, _retry_after(error))
     )
+    return classified.denied(Denial.ACCOUNT) if _IN_ARREARS.search(code) else classified
 
 
 def _find_missing_permission(error: BaseException, text: str) -> ForbiddenError | None:
@@ -241,8 +248,10 @@ def _find_missing_permission(error: BaseException, text: str) -> ForbiddenError 
         return None
     if detail.get("NoPermissionType") == "ExplicitDeny":
         problem = f"a Deny statement ({detail.get('PolicyType')}) forbids {permission}"
-        return ForbiddenError(f"{text}: {problem}", remedy="exempt wdrip's user or role from the statement")
-    return ForbiddenError(f"{text}: the credentials lack {permission}", remedy=POLICY_REMEDY)
+        remedy = "exempt wdrip's user or role from the statement"
+    else:
+        problem, remedy = f"the credentials lack {permission}", POLICY_REMEDY
+    return ForbiddenError(f"{text}: {problem}", remedy=remedy).denied(Denial.PERMISSION)
 
 
 def describe_network_failure(error: BaseException) -> str:
@@ -283,7 +292,7 @@ def _classify_code(code: str, status: int, text: str, retry_after: float | None)
     if _FORBIDDEN.search(code):
         # An API server also uses this code for admission and RBAC denials, which no cloud permission fixes.
         remedy = "" if find_refusal(text) else "grant the access key's user the permission for this call"
-        return ForbiddenError(text, remedy=remedy)
+        return ForbiddenError(text, remedy=remedy).denied(Denial.PERMISSION if remedy else None)
     return PermanentError(text)
 
 
@@ -297,7 +306,7 @@ def _find_configuration_error(code: str, message: str) -> InvalidInput | None:
     if _WRONG_SECRET.search(code):
         return InvalidInput(
             "accessKeySecret", f"does not match the access key id ({code})", "check the secret"
-        )
+        ).denied(Denial.CREDENTIALS)
     if _OTHER_REGION.search(message):
         return InvalidInput(
             "region", f"the service is in another region ({message.rstrip('.')})", "write that region"

@@ -28,7 +28,7 @@ from workflows.cluster import changes, steps
 from workflows.cluster.health_checks import on_new_backup
 from workflows.cluster.managed import ManagedCluster
 from workflows.cluster.state import RECONCILE
-from workflows.common.failures import describe_failure, failure_type, never_started
+from workflows.common.failures import describe_failure, failure_type, find_cause, never_started
 from workflows.common.run_activity import ABANDON, HEARTBEAT_TIMEOUT, RETRY, ignore_result, run_parallel
 
 PASS_DEADLINE = timedelta(minutes=2)
@@ -167,7 +167,9 @@ class StepRunner:
             if failure_type(error) == STALLED and stalls < _MAX_STALLS:
                 self._stalls[step.key] = stalls
                 raise Preempted(describe_failure(error)) from error
-            return steps.make_failed_attempts(step, started, workflow.now(), describe_failure(error))
+            return steps.make_failed_attempts(
+                step, started, workflow.now(), describe_failure(error), find_cause(error)
+            )
         if failure := _describe_failures(result.attempts):
             shown.status, shown.detail = StepStatus.FAILED, failure
         return result.attempts
@@ -281,7 +283,7 @@ def _repeats_failed_launch(attempts: Sequence[Attempt], earlier: Sequence[Attemp
     """
 
     def got_no_machine(attempt: Attempt) -> bool:
-        return attempt.outcome is Outcome.FAILED and not attempt.subject.startswith("i-")
+        return attempt.outcome is Outcome.FAILED and not attempt.is_about_machine
 
     # The launch that answers a reclaim is no step, so nobody was notified of its failure.
     reclaimed = {attempt.subject for attempt in earlier if attempt.is_reclaim}

@@ -146,7 +146,7 @@ async def run_step(record: ClusterRecord, step: Act, info: DecidedStep) -> StepR
     # Only the backup step has no activity in STEP_SPECS.
     backup = BackupTask(cluster=record.key, reason=step.reason, attempt_id=info.attempt_id)
     await run_activity(Backups.take_backup, backup, summary, info.deadline)
-    return StepResult(attempts=_make_attempts(step, started, workflow.now(), Outcome.DONE))
+    return StepResult(attempts=_make_attempts(step, started, workflow.now(), Outcome.DONE, "", Cause()))
 
 
 def describe_step(step: Act, extra_seconds: int | None, attempt_id: str) -> DecidedStep:
@@ -183,16 +183,15 @@ def describe_subject(step: Act) -> str:
 
 
 def make_failed_attempts(
-    step: Act, started: datetime, finished: datetime, detail: str
+    step: Act, started: datetime, finished: datetime, detail: str, cause: Cause | None = None
 ) -> tuple[Attempt, ...]:
     """Return a failed attempt for each subject of a step whose whole activity failed."""
-    return _make_attempts(step, started, finished, Outcome.FAILED, detail)
+    return _make_attempts(step, started, finished, Outcome.FAILED, detail, cause or Cause.from_error(detail))
 
 
 def _make_attempts(
-    step: Act, started: datetime, finished: datetime, outcome: Outcome, detail: str = ""
+    step: Act, started: datetime, finished: datetime, outcome: Outcome, detail: str, cause: Cause
 ) -> tuple[Attempt, ...]:
-    cause = Cause.from_error(detail) if detail else Cause()
     return tuple(
         Attempt(
             subject=subject,

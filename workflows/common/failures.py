@@ -7,7 +7,8 @@ from wdrip.failures import OUTDATED
 
 with workflow.unsafe.imports_passed_through():
     from wdrip.errors import InvalidInput
-    from wdrip.failures import INVALID_INPUT
+    from wdrip.failures import DENIED, INVALID_INPUT
+    from wdrip.models.reconcile.cause import Cause
 
 
 def failure_type(error: BaseException) -> str:
@@ -33,6 +34,13 @@ def describe_failure(error: BaseException) -> str:
     if _is_timeout(error):
         return f"gave up at the step's deadline; the last attempt failed with: {message}"
     return message or type(cause).__name__
+
+
+def find_cause(error: BaseException) -> Cause:
+    """Return why an activity has failed as a whole, for the attempts of its step."""
+    reason = _find_root_cause(error).__cause__
+    denial = reason.message if isinstance(reason, ApplicationError) and reason.type == DENIED else ""
+    return Cause.from_error(describe_failure(error)).model_copy(update={"denial": denial})
 
 
 def unwrap(error: FailureError) -> ApplicationError:

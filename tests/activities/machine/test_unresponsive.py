@@ -98,7 +98,7 @@ def test_command_that_never_starts_fails_after_a_minute(cloud: MemoryCloud, resu
     cloud.machines.answers = [result] * 10
     with pytest.raises(PermanentError, match=r"i-1: .*did not start") as raised:
         scheduled_ago(DELIVERY_TIMEOUT - timedelta(seconds=0.5))(_until_permanent, cloud)
-    assert Cause.from_error(str(raised.value)).unresponsive
+    assert Cause.from_error(raised.value).unresponsive
 
 
 @pytest.mark.parametrize(
@@ -111,7 +111,7 @@ def test_a_deadline_counts_against_a_machine_only_if_it_took_no_command(
     monkeypatch.setattr(cloud.machines, "command_result", lambda *_: result)
     with pytest.raises(PermanentError, match="waited") as raised:
         run_late(lambda: run_operation(cloud.machines, "i-1", restart_services()))
-    assert Cause.from_error(str(raised.value)).unresponsive == is_unresponsive
+    assert Cause.from_error(raised.value).unresponsive == is_unresponsive
 
 
 @pytest.mark.parametrize("status", ["Starting", "Stopped", "Running"])
@@ -120,7 +120,7 @@ def test_a_machine_that_does_not_come_up_counts_as_unresponsive(run_late: Run, m
     ecs = Mock(instance=lambda _: Mock(status=status), assistant_ready=lambda _: False)
     with pytest.raises(PermanentError) as raised:
         run_late(lambda: lookup.await_running(ecs, "i-1"))
-    assert Cause.from_error(str(raised.value)).unresponsive
+    assert Cause.from_error(raised.value).unresponsive
 
 
 def _until_permanent(cloud: MemoryCloud) -> str:

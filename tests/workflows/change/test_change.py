@@ -26,6 +26,7 @@ from wdrip.models.cluster.progress import StepStatus
 from wdrip.models.cluster.requests import StopRequest
 from wdrip.models.cluster.settings import Settings
 from wdrip.models.reconcile.step_kind import StepKind
+from wdrip.planning.facts.backoffs import Backoff
 from workflows.cluster.workflow import Cluster
 
 UPGRADE = {"kubernetes": NEW.versions.kubernetes}
@@ -153,7 +154,7 @@ async def test_upgrade_replaces_the_masters_and_then_the_worker_nodes(stage: Sta
 
 @pytest.mark.long
 async def test_change_whose_new_master_fails_stops_and_a_corrected_one_follows(stage: Stage, monkeypatch):
-    monkeypatch.setattr("wdrip.planning.facts.retries.FIRST_PAUSE", timedelta())
+    monkeypatch.setattr("wdrip.planning.facts.backoffs.STEP", Backoff((timedelta(),)))
     await running(stage)
     cluster, before, config = stage.world.cluster, record_of(stage), config_of(stage, ARGUMENT)
     cluster.bad_specs[master_digest(before.model_copy(update={"config": config}))] = StepKind.CHECK_MASTER

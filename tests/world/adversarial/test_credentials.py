@@ -3,13 +3,16 @@
 from datetime import timedelta
 
 import pytest
+from temporalio.testing import ActivityEnvironment
 
+from activities.support.waiting import Pending, wait_for
 from tests.world.adversarial.cloud_errors import cloud_error
 from tests.world.adversarial.history import POOL, Workers
 from tests.world.adversarial.neighbours.cloud import Ecs
 from tests.world.adversarial.neighbours.history import SharedStage
 from wdrip.clients.errors import CredentialsError
-from wdrip.models.reconcile.cause import Cause, Denial
+from wdrip.errors import Denial, PermanentError
+from wdrip.models.reconcile.cause import Cause
 
 MINUTE = timedelta(minutes=1)
 
@@ -65,10 +68,16 @@ def test_a_missing_permission_backs_off_while_the_credentials_stay(monkeypatch) 
     ],
 )
 def test_the_clients_errors_are_recognized_as_denials(code, details, denial) -> None:
-    assert Cause.from_error(str(cloud_error(code, access_denied_detail=details))).denial == denial
+    assert Cause.from_error(cloud_error(code, access_denied_detail=details)).denial == denial
 
 
 @pytest.mark.parametrize("field", ["securityToken", "credentials.profile", "credentials.assumeRole"])
 def test_unusable_credentials_of_any_source_are_a_denial(field) -> None:
     error = CredentialsError(field, "the key or token has expired", "renew it")
-    assert Cause.from_error(f"it did not end in time: {error}").denial == Denial.CREDENTIALS
+    with pytest.raises(PermanentError, match="waited") as raised:
+        ActivityEnvironment().run(wait_for, "a start", lambda: Pending.after(error), "try again")
+    assert Cause.from_error(raised.value).denial == Denial.CREDENTIALS
+
+
+def test_a_message_that_only_quotes_a_denial_is_none() -> None:
+    assert not Cause.from_error(PermanentError("a command printed: Account.Arrearage")).denial

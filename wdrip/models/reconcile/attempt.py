@@ -89,9 +89,14 @@ class Attempt(Compact):
     """The instance ids of the masters that were launched in the zone, even if the attempt failed later."""
 
     @property
+    def is_about_machine(self) -> bool:
+        """True if its subject is an instance id. That of a launch is one only if a machine was created."""
+        return self.subject.startswith("i-")
+
+    @property
     def is_empty_launch(self) -> bool:
         """True for a launch that created no machine, e.g. for lack of stock. Its subject is then the zone."""
-        is_about_zone = bool(self.subject) and not self.subject.startswith("i-")
+        is_about_zone = bool(self.subject) and not self.is_about_machine
         return self.step is StepKind.GROW_POOLS and self.outcome is Outcome.FAILED and is_about_zone
 
     @property

@@ -3,47 +3,15 @@
 import hashlib
 import re
 from dataclasses import replace
-from enum import StrEnum
 from typing import Self
 
+from wdrip.errors import SetupFailedError, UnresponsiveError, find_denial, list_causes
 from wdrip.models.base.refusal import Refusal, find_refusal
 from wdrip.models.base.text import truncate, truncate_bytes
 from wdrip.models.base.workflow_state import Compact
 
 _MAX_QUOTE_BYTES = 253
 """The limit of a refuser's name and of its message. No Kubernetes object has a longer name."""
-
-
-class Denial(StrEnum):
-    """Why the cloud denied a request."""
-
-    CREDENTIALS = "credentials"
-    """It does not accept the access key, its secret or its token."""
-    PERMISSION = "permission"
-    """The credentials are valid, but lack a permission."""
-    ACCOUNT = "account"
-    """The account owes money, or its balance is too low."""
-
-
-_DENIALS = {
-    Denial.CREDENTIALS: re.compile(
-        r"accessKeyId: the cloud does not accept the key|accessKeySecret: does not match the access key id"
-        r"|(^|: )(securityToken|credentials\.\w+): "
-    ),
-    Denial.PERMISSION: re.compile(
-        r"the credentials lack \S+|a Deny statement \(.*\) forbids|grant the access key's user the permission"
-    ),
-    # Not `InstanceExpired`: a machine whose subscription has expired must get a replacement.
-    Denial.ACCOUNT: re.compile(r"Account\.Arrearage|DiskInArrears|NotEnoughBalance|InsufficientBalance"),
-}
-"""How `wdrip.clients.errors` words these errors. A failed step leaves only its error's text."""
-
-_UNRESPONSIVE = re.compile(
-    r"waited \S+ for the Cloud Assistant of|Cloud Assistant did not start the command|\S is still stopped;"
-    r"|waited \S+ for \S+ to run; last seen: (Pending|Starting|Stopping|Stopped)"
-    r"|waited \S+ for \S+ on \S+; last seen: (not delivered yet|Pending:|Scheduled:)"
-)
-"""How the activities word that a machine takes no commands."""
 
 
 class Cause(Compact):
@@ -66,27 +34,28 @@ class Cause(Compact):
     reclaimed: bool = False
     """True if the machine was drained because ECS reclaims it."""
     denial: str = ""
-    """A `Denial`; empty if the cloud denied nothing."""
+    """A `wdrip.errors.Denial`; empty if the cloud denied nothing."""
     unresponsive: bool = False
     """True if the machine took no commands."""
 
     @classmethod
-    def from_error(cls, error: str) -> Self:
+    def from_error(cls, error: BaseException | str) -> Self:
         """Classify an error when its step ends, before the text is truncated.
 
         API servers, kubelets and kubeadm say only in the text of an error who refused a request.
         """
-        if refusal := find_refusal(error):
+        text, raised = str(error), None if isinstance(error, str) else error
+        if refusal := find_refusal(text):
             name, message = (
-                truncate_bytes(text, _MAX_QUOTE_BYTES) for text in (refusal.name, refusal.message)
+                truncate_bytes(quote, _MAX_QUOTE_BYTES) for quote in (refusal.name, refusal.message)
             )
             refusal = replace(refusal, name=name, message=message)
         # Mask every word with a digit: ids, addresses and times differ between repeats of one error.
-        pattern = re.sub(r"\S*\d\S*", "#", truncate(error)).encode(errors="replace")
-        denial = next((kind.value for kind, wording in _DENIALS.items() if wording.search(error)), "")
+        pattern = re.sub(r"\S*\d\S*", "#", truncate(text)).encode(errors="replace")
         return cls(
             refusal=refusal,
             fingerprint=hashlib.sha256(pattern).hexdigest()[:8],
-            denial=denial,
-            unresponsive=bool(_UNRESPONSIVE.search(error)),
+            denial=str(find_denial(raised) or ""),
+            setup=isinstance(error, SetupFailedError),
+            unresponsive=any(isinstance(one, UnresponsiveError) for one in list_causes(raised)),
         )

@@ -2,8 +2,8 @@
 
 from datetime import datetime
 
+from wdrip.errors import Denial
 from wdrip.models.reconcile.attempt import Attempt
-from wdrip.models.reconcile.cause import Denial
 from wdrip.models.reconcile.memory import Memory
 
 

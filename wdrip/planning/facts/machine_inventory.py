@@ -135,7 +135,7 @@ class MachineInventory:
             if attempt.finished <= self.at - LOOKUP_PERIOD:
                 continue
             ids, facts = attempt.launched, {"role": names.ROLE_MASTER, "zone_id": attempt.subject}
-            if attempt.step is StepKind.GROW_POOLS and attempt.subject.startswith("i-"):
+            if attempt.step is StepKind.GROW_POOLS and attempt.is_about_machine:
                 pool = attempt.group.removeprefix(pool_group(""))
                 ids, facts = (attempt.subject,), {"role": names.ROLE_WORKER, "node_pool": pool}
             for instance in ids:

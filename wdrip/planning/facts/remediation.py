@@ -7,7 +7,8 @@ from datetime import datetime, timedelta
 from wdrip.models.reconcile.attempt import Outcome
 from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
-from wdrip.planning.facts.retries import FIRST_PAUSE, RECENT
+from wdrip.planning.facts import backoffs
+from wdrip.planning.facts.retries import RECENT
 
 HEARTBEAT = timedelta(seconds=40)
 """A Node is marked NotReady when its kubelet has not reported for this long (`--node-monitor-grace-period`).
@@ -71,7 +72,7 @@ def next_remediation(
         return Remediation(step, at)
     last = tried[-1]
     # A remediation that failed has no effect to wait for.
-    pause = GRACE_PERIODS[last.step] if last.outcome is Outcome.DONE else FIRST_PAUSE
+    pause = GRACE_PERIODS[last.step] if last.outcome is Outcome.DONE else backoffs.STEP.after(1)
     return Remediation(step, last.finished + pause)
 
 

@@ -7,9 +7,7 @@ from wdrip.models.base.refusal import Refusal
 from wdrip.models.reconcile.attempt import Attempt, Outcome
 from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
-
-FIRST_PAUSE = timedelta(seconds=30)
-MAX_PAUSE = timedelta(minutes=10)
+from wdrip.planning.facts import backoffs
 
 RECENT = timedelta(hours=1)
 """Older attempts no longer count. Cluster API forgets a remediation after the same time
@@ -45,12 +43,12 @@ def last_refusal(memory: Memory, subject: str, step: StepKind) -> Refusal | None
 
 
 def pause_until(memory: Memory, subject: str, step: StepKind, at: datetime) -> datetime | None:
-    """Return when the step may be retried on the subject; None means now. Each failure doubles the pause."""
+    """Return when the step may be retried on the subject; None means now."""
     count = count_failures(memory, subject, step, at)
     last = memory.last(subject, step)
     if not count or last is None:
         return None
-    until = last.finished + min(FIRST_PAUSE * 2 ** (count - 1), MAX_PAUSE)
+    until = last.finished + backoffs.STEP.after(count)
     return until if until > at else None
 
 

@@ -14,9 +14,8 @@ from wdrip.models.reconcile.attempt import Attempt, Outcome
 from wdrip.models.reconcile.decision import Act, Decision, Wait
 from wdrip.models.reconcile.memory import Memory, Repeat
 from wdrip.models.reconcile.step_kind import StepKind
+from wdrip.planning.facts import backoffs
 from wdrip.planning.facts.control_plane import ControlPlane
-
-MAX_PAUSE = timedelta(minutes=5)
 
 MAX_REPEATS = 200
 """How many steps are tracked for backoff; the oldest are dropped first."""
@@ -106,10 +105,9 @@ class Pacer:
         """Return the earliest time at which a step that had no visible effect may run again."""
         now = self.plane.at
         # `released` is the step whose backoff is known to be over. A time far ahead is from a wrong clock.
-        if repeat is None or act.key == self.released or repeat.at > now + MAX_PAUSE:
+        if repeat is None or act.key == self.released or repeat.at > now + backoffs.NO_EFFECT.limit:
             return now
-        # The pauses are 1, 3, 7, 15, … seconds.
-        return repeat.at + min(timedelta(seconds=2 ** min(repeat.count, 10) - 1), MAX_PAUSE)
+        return repeat.at + backoffs.NO_EFFECT.after(repeat.count)
 
     def _retry_at(self, act: Act, failure: Attempt | None) -> datetime:
         """Return the earliest time at which a failed step may be retried."""

@@ -14,22 +14,15 @@ from wdrip.models.reconcile.decision import Act, Target, Wait
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.etcd.quorum import ChangeKind
-from wdrip.planning.facts import blockers, leases, symptoms
+from wdrip.planning.facts import backoffs, blockers, leases, symptoms
 from wdrip.planning.facts.advice import advise_release, advise_replacement
 from wdrip.planning.facts.control_plane import LEASE_OVERDUE, ControlPlane
 from wdrip.planning.facts.remediation import CONFIRM_AFTER, Remediation
-from wdrip.planning.facts.retries import MAX_PAUSE, RECENT
+from wdrip.planning.facts.retries import RECENT
 from wdrip.planning.facts.topology import Master, describe_masters
 from wdrip.planning.gates.overload import SIDE_EFFECTS_LAST, wait_for_overload
 from wdrip.planning.masters.backup_first import backup_first, is_dead
 from wdrip.planning.masters.leave import leave_etcd, move_leader
-
-RESTART_PAUSES = (timedelta(minutes=2), timedelta(minutes=10), timedelta(hours=1))
-"""The backoff of RestartControllers. Like RepairJoins, it never escalates to a reboot or a replacement: the
-cause may be one of the cluster's own rules, e.g. a webhook that rejects leases."""
-
-REPAIR_PAUSES = (*(timedelta(seconds=seconds) for seconds in (30, 60, 120, 300)), MAX_PAUSE)
-"""The backoff of RepairJoins. It also applies after a success: another client may revert every repair."""
 
 
 def heal_masters(plane: ControlPlane) -> list[Act | Wait]:
@@ -283,7 +276,7 @@ def _restart_controllers(plane: ControlPlane) -> Act | Wait | None:
                 return Wait(message=f"the leader lease of {name} is overdue", until=until)
         return None
     since = min(plane.since(leases.LEADER_OLD, name) or plane.at for name in stalled)
-    _, retry_at = _next_round(plane, StepKind.RESTART_CONTROLLERS, since, RESTART_PAUSES)
+    _, retry_at = _next_round(plane, StepKind.RESTART_CONTROLLERS, since, backoffs.RESTART_CONTROLLERS)
     voters = [master for master in plane.masters if master.running and master.is_voter]
     # A master whose Node was deleted may be the only one, and its replacement cannot join without a
     # controller manager.
@@ -308,7 +301,7 @@ def _repair_joins(plane: ControlPlane) -> Act | Wait | None:
     """Plan the repair of damaged objects that `kubeadm join` needs, even if no machine is joining yet."""
     if not plane.observation.join_problem:
         return None
-    rounds, until = _next_round(plane, StepKind.REPAIR_JOINS, plane.at - RECENT, REPAIR_PAUSES)
+    rounds, until = _next_round(plane, StepKind.REPAIR_JOINS, plane.at - RECENT, backoffs.REPAIR_JOINS)
     # A master whose Node was deleted still serves, and may be the only one.
     masters = plane.healthy_masters or [
         master for master in plane.masters if master.running and master.etcd_healthy and master.is_backend
@@ -329,7 +322,7 @@ def _repair_joins(plane: ControlPlane) -> Act | Wait | None:
 
 
 def _next_round(
-    plane: ControlPlane, step: StepKind, since: datetime, pauses: Sequence[timedelta]
+    plane: ControlPlane, step: StepKind, since: datetime, backoff: backoffs.Backoff
 ) -> tuple[int, datetime | None]:
     """Return how often the step has run after `since`, and when it may run again; None means now."""
     attempts = [
@@ -339,5 +332,5 @@ def _next_round(
         return 0, None
     # A step on several masters records an attempt for each, all with the same start time.
     rounds = len({attempt.started for attempt in attempts})
-    until = max(attempt.finished for attempt in attempts) + pauses[min(rounds, len(pauses)) - 1]
+    until = max(attempt.finished for attempt in attempts) + backoff.after(rounds)
     return rounds, until if until > plane.at else None

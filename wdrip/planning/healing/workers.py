@@ -11,11 +11,11 @@ from wdrip.models.reconcile.attempt import Outcome, pool_group
 from wdrip.models.reconcile.decision import Act, Target, Wait
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.step_kind import StepKind
-from wdrip.planning.facts import symptoms
+from wdrip.planning.facts import backoffs, symptoms
 from wdrip.planning.facts.advice import advise_release, advise_replacement
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.remediation import CONFIRM_AFTER, GRACE_PERIODS, UNHEALTHY_AFTER, next_remediation
-from wdrip.planning.facts.retries import JOIN_GRACE, MAX_PAUSE, MAX_TRIES, RECENT
+from wdrip.planning.facts.retries import JOIN_GRACE, MAX_TRIES, RECENT
 from wdrip.planning.facts.topology import is_node_healthy
 from wdrip.planning.healing.breakers import CircuitBreakers, list_healed_pools
 from wdrip.planning.pools.accepted import for_new_machines
@@ -113,7 +113,11 @@ class _PoolHealer:
             return None
         last = plane.memory.last(subject, StepKind.START_MACHINE)
         known = plane.memory.machines.get(subject)
-        is_due = last is not None and last.outcome is Outcome.FAILED and plane.at >= last.finished + MAX_PAUSE
+        is_due = (
+            last is not None
+            and last.outcome is Outcome.FAILED
+            and plane.at >= last.finished + backoffs.STEP.limit
+        )
         if known and known.unlocked and (last is None or last.started < known.unlocked):
             is_due = True
         message = f"{subject} is held, and may start now"
@@ -129,7 +133,7 @@ class _PoolHealer:
         if not has_failed or machine.status != "Running" or plane.is_paused(subject):
             return None
         if last := plane.memory.last(subject, StepKind.JOIN_WORKER):
-            pause = max(MAX_PAUSE, _JOIN_PAUSE_FACTOR * (last.finished - last.started))
+            pause = max(backoffs.STEP.limit, _JOIN_PAUSE_FACTOR * (last.finished - last.started))
             if plane.at < last.finished + pause:
                 return None
         return self._act(StepKind.JOIN_WORKER, machine, f"{subject} is held, and may have been repaired")
@@ -251,7 +255,7 @@ class _PoolHealer:
         )
         latest = [attempt for attempt in restarts if attempt.group == pool_group(self.name)][-MAX_TRIES:]
         failed = len(latest) == MAX_TRIES and all(attempt.outcome is Outcome.FAILED for attempt in latest)
-        return failed and self.plane.at < latest[-1].finished + MAX_PAUSE
+        return failed and self.plane.at < latest[-1].finished + backoffs.STEP.limit
 
     def _replace(
         self,

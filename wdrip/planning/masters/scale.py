@@ -2,7 +2,6 @@
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from datetime import timedelta
 
 from wdrip.models.api.conditions import Reason
 from wdrip.models.reconcile.attempt import MASTERS, Attempt, Outcome
@@ -10,7 +9,7 @@ from wdrip.models.reconcile.decision import Act, Launch, Target, Wait
 from wdrip.models.reconcile.master_replicas import check_replicas
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.etcd.quorum import describe_quorum, has_quorum
-from wdrip.planning.facts import symptoms
+from wdrip.planning.facts import backoffs, symptoms
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.outdated_masters import list_failed_drains
 from wdrip.planning.facts.remediation import CONFIRM_AFTER
@@ -30,8 +29,6 @@ _JOINS = frozenset({StepKind.JOIN_ETCD, StepKind.PROMOTE_MEMBER, StepKind.JOIN_C
 
 MAX_FAILED_JOINS = 3
 """After this many new masters in a row failed to join, wdrip backs off."""
-
-MAX_JOIN_BACKOFF = timedelta(hours=6)
 
 
 def plan_masters(plane: ControlPlane) -> list[Act | Wait]:
@@ -354,15 +351,12 @@ def _launch_masters(plane: ControlPlane) -> Act | Wait | None:
 
 
 def _back_off_failed_joins(plane: ControlPlane) -> Wait | None:
-    """Return a wait if several new masters in a row failed to join: the next one would fail too.
-
-    The wait starts at an hour and grows with their number.
-    """
+    """Return a wait if several new masters in a row failed to join: the next one would fail too."""
     failed = _find_failed_joins(plane)
     if len(failed) < MAX_FAILED_JOINS:
         return None
     last = max(failed.values(), key=lambda attempt: attempt.finished)
-    until = last.finished + min(timedelta(hours=len(failed) + 1 - MAX_FAILED_JOINS), MAX_JOIN_BACKOFF)
+    until = last.finished + backoffs.MASTER_JOINS.after(len(failed) + 1 - MAX_FAILED_JOINS)
     if until <= plane.at:
         return None
     return Wait(

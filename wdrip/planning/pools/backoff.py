@@ -12,41 +12,13 @@ from wdrip.models.reconcile.attempt import Attempt, Outcome, pool_group
 from wdrip.models.reconcile.decision import Wait
 from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
+from wdrip.planning.facts import backoffs
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.pools.machines import PoolMachines, find_refused_join
 from wdrip.planning.pools.spec import find_pool_problems
 
-MAX_WRITE_BACKOFF = timedelta(minutes=10)
-"""A refused write costs nothing, so it is retried often enough to recover soon."""
-
-INITIAL_JOIN_BACKOFF = timedelta(minutes=2)
-MAX_JOIN_BACKOFF = timedelta(minutes=15)
-"""A refused join takes minutes, during which no other step runs."""
-
-INITIAL_BACKOFF = timedelta(minutes=1)
-MAX_LAUNCH_BACKOFF = timedelta(minutes=30)
-"""A failed launch is retried at once, then after 1, 2, 4, … minutes."""
-
-MAX_STOCK_BACKOFF = timedelta(minutes=2)
-MAX_AUTOSCALER_STOCK_BACKOFF = timedelta(minutes=3)
-"""The limits if the launch created no machine, e.g. for lack of stock. Such a try costs nothing, and the pool
-has its machines within five minutes after they can be bought again."""
-
-REMOVAL_BACKOFF = timedelta(minutes=30)
-MAX_REMOVAL_BACKOFF = timedelta(hours=8)
-"""The backoff after a drain timeout or a rejected deletion. It doubles only for rejected deletions."""
-
-MAX_STARTING_BACKOFF = timedelta(minutes=8)
-"""The limit while a drain waits for a replica that is still starting."""
-
-INITIAL_AUTOSCALER_BACKOFF = timedelta(minutes=5)
-"""How long the autoscaler skips a pool whose launches failed twice in a row; it doubles up to
-MAX_LAUNCH_BACKOFF. Like `--initial-node-group-backoff-duration` of Kubernetes' Cluster Autoscaler."""
-
 MAX_IDENTICAL_FAILURES = 6
-IDENTICAL_FAILURES_BACKOFF = timedelta(hours=6)
-"""After this many batches in a row failed for the same reason, only one machine is tried at this interval
-until the spec changes: each costs money, and the next would most likely fail too."""
+"""After this many batches in a row failed for the same reason, only one machine is tried at a time."""
 
 
 @dataclass(frozen=True)
@@ -74,9 +46,8 @@ class LaunchFailures:
         if self.last is None or self.batches <= 1:
             return None
         if self.identical >= MAX_IDENTICAL_FAILURES:
-            return self.last + IDENTICAL_FAILURES_BACKOFF
-        limit = MAX_STOCK_BACKOFF if self.empty else MAX_LAUNCH_BACKOFF
-        return self.last + _exponential(INITIAL_BACKOFF, self.batches - 1, limit)
+            return self.last + backoffs.IDENTICAL_LAUNCH.limit
+        return self.last + (backoffs.EMPTY_LAUNCH if self.empty else backoffs.LAUNCH).after(self.batches - 1)
 
 
 def why_unavailable(
@@ -101,9 +72,8 @@ def why_zone_is_unavailable(
     failures = find_launch_failures(pool.name, plane.memory, facts.spec_changed, zone)
     if failures.last is None or failures.retry_at is None:
         return ""
-    limit = MAX_AUTOSCALER_STOCK_BACKOFF if failures.empty else MAX_LAUNCH_BACKOFF
-    autoscaler_backoff = _exponential(INITIAL_AUTOSCALER_BACKOFF, failures.batches - 1, limit)
-    until = max(failures.retry_at, failures.last + autoscaler_backoff)
+    backoff = backoffs.AUTOSCALER_EMPTY_LAUNCH if failures.empty else backoffs.AUTOSCALER_LAUNCH
+    until = max(failures.retry_at, failures.last + backoff.after(failures.batches - 1))
     if plane.at >= until:
         return ""
     error = failures.message or "no reason was given"
@@ -131,7 +101,7 @@ def find_launch_failures(pool: str, memory: Memory, since: datetime | None, zone
     ]
     # Ignore machines whose join was refused, because `join_backoff` applies to them instead.
     refused_machines = {
-        attempt.subject for attempt in attempts if _created_machine(attempt) and attempt.refusal
+        attempt.subject for attempt in attempts if attempt.is_about_machine and attempt.refusal
     }
     successes = [
         attempt.started
@@ -184,12 +154,7 @@ def _zone_of(memory: Memory, instance_id: str) -> str:
 
 def _fingerprint(attempt: Attempt) -> str:
     """Return the fingerprint of the attempt's error; empty if the attempt created no machine."""
-    return attempt.cause.fingerprint if _created_machine(attempt) else ""
-
-
-def _created_machine(launch: Attempt) -> bool:
-    """True if the launch created a machine. Only then is its subject an instance id."""
-    return launch.subject.startswith("i-")
+    return attempt.cause.fingerprint if attempt.is_about_machine else ""
 
 
 def removal_backoff(
@@ -206,32 +171,25 @@ def removal_backoff(
         return None
     until = last.finished + _removal_delay(plane.memory, last, facts.spec_changed)
     if plane.nodes_readable and machine.node_name not in plane.nodes and not last.not_deletable:
-        # Without a Node, a retry evicts nothing.
         failures = plane.count_failures(machine.instance_id, StepKind.SHRINK_POOL)
-        until = min(until, last.finished + _exponential(2 * INITIAL_BACKOFF, failures, REMOVAL_BACKOFF))
+        until = min(until, last.finished + backoffs.REMOVAL_WITHOUT_NODE.after(failures))
     return (until, last) if plane.at < until else None
 
 
 def _removal_delay(memory: Memory, failed: Attempt, spec_changed: datetime | None) -> timedelta:
     """Return how long to wait after a machine's failed removal. It is shorter if nothing was drained."""
     if failed.cause.workloads or failed.cause.held:
-        # The drain did not begin, because the pods fit on no other Node or local volumes were found. This
-        # may change soon: a new Node may still be getting its devices or losing a startup taint.
+        # The drain did not begin, because the pods fit on no other Node or local volumes were found.
         starting = failed.cause.starting
         tries = memory.tried(failed.subject, (failed.step,), spec_changed)
         alike = [one for one in tries if one.outcome is Outcome.DONE or one.cause.starting == starting]
-        failures = _count_consecutive_failures(alike)
-        if starting:
-            return _exponential(2 * INITIAL_BACKOFF, failures, MAX_STARTING_BACKOFF)
-        return _exponential(INITIAL_BACKOFF, 2 * failures, REMOVAL_BACKOFF)  # Grows fourfold per failure.
+        backoff = backoffs.STARTING_REPLICA if starting else backoffs.UNMOVABLE_PODS
+        return backoff.after(_count_consecutive_failures(alike))
     rejections = sum(
         attempt.not_deletable and attempt.subject == failed.subject for attempt in memory.attempts
     )
     cordon_was_refused = failed.not_deletable and failed.refusal is not None
-    if cordon_was_refused:
-        return _exponential(INITIAL_BACKOFF, rejections, MAX_WRITE_BACKOFF)
-    # Each retry drains the machine again, so wait long, and twice as long after each rejected deletion.
-    return _exponential(REMOVAL_BACKOFF, max(1, rejections), MAX_REMOVAL_BACKOFF)
+    return (backoffs.WRITE if cordon_was_refused else backoffs.REMOVAL).after(rejections)
 
 
 def find_failed_removals(memory: Memory) -> frozenset[str]:
@@ -266,7 +224,7 @@ def write_backoff(plane: ControlPlane, pool: str, step: StepKind) -> Wait | None
         return None
     last = attempts[-1]
     refused = last.refusal is not None
-    until = last.finished + _exponential(INITIAL_BACKOFF, failures, MAX_WRITE_BACKOFF)
+    until = last.finished + backoffs.WRITE.after(failures)
     if plane.at >= until or (failures == 1 and not refused):
         return None
     prefix = f"pool {pool}: {step.value} is retried at {until:%H:%M:%S} UTC: "
@@ -292,7 +250,7 @@ def join_backoff(plane: ControlPlane, refused: Sequence[MachineState], facts: Po
     if facts.spec_changed is not None and last_tried <= facts.spec_changed:
         return None
     failures = _count_consecutive_failures(joins)
-    until = last_tried + _exponential(INITIAL_JOIN_BACKOFF, failures, MAX_JOIN_BACKOFF)
+    until = last_tried + backoffs.REFUSED_JOIN.after(failures)
     if plane.at >= until:
         return None
     prefix = f"pool {refused[0].node_pool} cannot grow; the join is retried at {until:%H:%M:%S} UTC: "
@@ -307,8 +265,3 @@ def _describe_refused_join(prefix: str, plane: ControlPlane, machine: MachineSta
 
 def _count_consecutive_failures(attempts: Sequence[Attempt]) -> int:
     return len(list(takewhile(lambda attempt: attempt.outcome is Outcome.FAILED, reversed(attempts))))
-
-
-def _exponential(initial: timedelta, failures: int, maximum: timedelta) -> timedelta:
-    pause: timedelta = initial * 2 ** min(failures - 1, 10)
-    return min(pause, maximum)

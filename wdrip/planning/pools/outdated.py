@@ -315,8 +315,8 @@ def _has_last_launch_failed(attempts: Sequence[Attempt]) -> bool:
 def _why_launches_fail(attempts: Sequence[Attempt]) -> str:
     """Return why the rollout must stop after repeated launch failures; empty if it may continue."""
     failures = _list_failed_launches(attempts)
-    # A lower limit applies to launches that failed after they had created a machine (`i-…`).
-    with_machine = [launch for launch in failures if launch.subject.startswith("i-")]
+    # A lower limit applies to launches that failed after they had created a machine.
+    with_machine = [launch for launch in failures if launch.is_about_machine]
     for failed, limit in ((with_machine, MAX_FAILED_BATCHES), (failures, MAX_EMPTY_BATCHES)):
         batch_count = len({launch.started for launch in failed})  # A batch's launches start together.
         if batch_count >= limit:

@@ -11,9 +11,9 @@ from wdrip.models.observation.workload import PoolObservation, ScalingDecision
 from wdrip.models.reconcile.attempt import Attempt, Outcome
 from wdrip.models.reconcile.decision import Act, Decision, Settled, Wait
 from wdrip.models.reconcile.step_kind import StepKind
+from wdrip.planning.facts import backoffs
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.impaired_nodes import describe_missing_network
-from wdrip.planning.pools.backoff import REMOVAL_BACKOFF
 from wdrip.planning.pools.drain import BlockedPod
 from wdrip.planning.pools.kept import explain_kept
 from wdrip.planning.pools.machines import PoolMachines, classify_machines
@@ -155,12 +155,12 @@ def _find_phase(pool: NodePoolState, decision: Decision, machines: PoolMachines)
 
 
 def _find_failed_drain(plane: ControlPlane, machines: PoolMachines) -> Attempt | None:
-    """Of each machine's last removal, return the newest that failed within REMOVAL_BACKOFF."""
+    """Of each machine's last removal, return the newest that has failed recently."""
     failures = [
         last
         for machine in machines.all
         if (last := plane.memory.last(machine.instance_id, StepKind.SHRINK_POOL)) is not None
         and last.outcome is Outcome.FAILED
-        and plane.at < last.finished + REMOVAL_BACKOFF
+        and plane.at < last.finished + backoffs.REMOVAL.after(1)
     ]
     return max(failures, key=lambda attempt: attempt.finished, default=None)

@@ -203,8 +203,7 @@ def _advise(cluster: str, gap: Gap, failure: Attempt | None) -> str:
         return f"correct the spec in NodePool {pool}, or remove this cause and change spec.id to try again"
     if reason == Reason.QUOTA_EXCEEDED or (failure is not None and failure.over_quota):
         return "request more quota in the Quota Center, or release resources"
-    # The subject of a failed launch is an instance id only if the cloud provided a machine.
-    if failure is not None and failure.step in _LAUNCHES and not failure.subject.startswith("i-"):
+    if failure is not None and failure.step in _LAUNCHES and not failure.is_about_machine:
         where = "the cluster's configuration" if gap.subject in (MASTER_SET, CLUSTER) else f"NodePool {pool}"
         return f"resolve the cloud's error; if it lacks stock, allow other instance types or zones in {where}"
     is_draining = isinstance(decision, Act) and decision.step is StepKind.SHRINK_POOL and failure is None

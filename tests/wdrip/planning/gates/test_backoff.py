@@ -14,8 +14,9 @@ from wdrip.models.reconcile.attempt import Attempt, Outcome
 from wdrip.models.reconcile.decision import Act, Target, Wait
 from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
+from wdrip.planning.facts import backoffs
 from wdrip.planning.facts.symptoms import refresh_memory
-from wdrip.planning.gates.backoff import MAX_PAUSE, MAX_REPEATS, Pacer, count_repeat, drop_finished_repeats
+from wdrip.planning.gates.backoff import MAX_REPEATS, Pacer, count_repeat, drop_finished_repeats
 from wdrip.planning.reconcile.decide import decide
 
 DOWN = 'cannot delete node a: failed calling webhook "guard": context deadline exceeded'
@@ -103,7 +104,7 @@ def test_undeletable_nodes_delay_no_other_step(outcome, shown):
     assert shown in loop.wait.reason
     before = len(loop.deletions)
     loop.run(HOUR)
-    assert 0 < len(loop.deletions) - before <= 3 * (HOUR // MAX_PAUSE)
+    assert 0 < len(loop.deletions) - before <= 3 * (HOUR // backoffs.NO_EFFECT.limit)
 
 
 def test_retries_for_many_nodes_leave_time_for_other_work():

@@ -18,6 +18,7 @@ from tests.world.adversarial.neighbours.timeline import Timeline, WorkerKilled
 from wdrip.errors import StalledError, TemporaryError, WdripError
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.reconcile.attempt import Attempt
+from wdrip.models.reconcile.cause import Cause
 from wdrip.models.reconcile.decision import Act
 from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
@@ -85,7 +86,9 @@ class SharedLoop(Loop):
             except CancelledError:
                 attempts = None
             except WdripError as error:
-                attempts = steps.make_failed_attempts(act, started, self._cluster.now(), str(error))
+                attempts = steps.make_failed_attempts(
+                    act, started, self._cluster.now(), str(error), Cause.from_error(error)
+                )
             attempts = None if self._timeline.cancelled else attempts
         self.judge.log_failures(attempts)
         return attempts

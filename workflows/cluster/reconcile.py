@@ -142,6 +142,8 @@ class Reconciler:
         settled = decision.kind == "settled" and self._state.reconcile.scale is None
         # Poll while a user must act: the watch misses the annotation that allows a machine's deletion.
         must_poll = result and (result.write_failed or result.actions_needed or result.measures_load)
+        # Also poll until a new problem is announced, so that one which ends before that pages nobody.
+        must_poll = must_poll or any(not alert.announced for alert in self._state.events.alerts.open)
         pause_end = cluster.record.pause.until if cluster.record.pause else None
         await cluster.wakeup.wait(until, settled and not must_poll, interrupted, pause_end)
 

@@ -10,9 +10,7 @@ from activities.reconcile.context import CloudAccess
 from activities.reconcile.reconcile import reconcile
 from activities.reconcile.tasks import PassTask
 from tests.activities.observation.failing_reads import fail
-from tests.activities.observation.idle_cluster import (
-    record,  # noqa: F401 - fixtures
-)
+from tests.activities.observation.idle_cluster import cloud, record  # noqa: F401 - fixtures
 from tests.activities.scripted import ScriptedApi, node_item, pool_item
 from wdrip.clients.errors import ConflictError, ForbiddenError
 from wdrip.errors import PermanentError, TemporaryError

@@ -75,7 +75,8 @@ def test_node_that_waits_for_the_users_pod_network_is_healthy(message: str, read
     condition = {"type": "Ready", "status": "False", "message": message}
     node = {"metadata": {"name": "n"}, "status": {"conditions": [condition]}}
     assert not node_state(node).is_ready
-    assert node_state(node, manages_pod_network=False).is_ready is ready
+    found = node_state(node, manages_pod_network=False)
+    assert found.is_ready is found.lacks_network is ready
 
 
 def test_node_as_the_scheduler_sees_it() -> None:

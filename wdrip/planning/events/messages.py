@@ -401,6 +401,14 @@ _ROTATION_INTERRUPTED = Wording(
 _ROTATION_CONTINUED = Wording(
     _both("the rotation of the CAs and keys continues", "CA 和密钥的轮换已继续"), _WATCHING, _STATUS
 )
+_PART_UNHEALTHY = Wording(
+    _both("a problem needs your attention ({subject})", "有问题需要您处理（{subject}）"),
+    _both("wdrip does not repair this by itself.", "wdrip 不会自动修复此问题。"),
+    _STATUS,
+)
+_PART_HEALTHY = Wording(
+    _both("a problem is resolved ({subject})", "问题已解决（{subject}）"), _WATCHING, _STATUS
+)
 _OF_REASON: dict[str, tuple[Wording, Wording]] = {
     Reason.MACHINE_HELD: (_HELD, _NO_LONGER_HELD),
     Reason.LOCAL_VOLUME_LOST: (_VOLUME_LOST, _VOLUME_UNUSED),
@@ -429,7 +437,10 @@ def _choose_wording(event: Event) -> Wording:
     if event.kind is EventKind.APPROVAL_NEEDED and event.until:
         return _APPROVED_BY_POLICY_LATER
     is_impaired = (event.reason, event.subject) == (Reason.STALLED, IMPAIRED_NODES)
-    if wordings := (_IMPAIRED, _NO_LONGER_IMPAIRED) if is_impaired else _OF_REASON.get(event.reason):
+    of_part = (
+        (_PART_UNHEALTHY, _PART_HEALTHY) if event.kind is EventKind.UNHEALTHY and event.subject else None
+    )
+    if wordings := (_IMPAIRED, _NO_LONGER_IMPAIRED) if is_impaired else _OF_REASON.get(event.reason, of_part):
         return wordings[event.resolved]
     if (event.reason, event.subject) == ("delete", CLUSTER_AND_BACKUPS):
         return _BACKUPS_NOT_DELETED

@@ -9,7 +9,7 @@ from contextlib import suppress
 
 from temporalio import activity
 
-from activities.backup.backups import apply_retention
+from activities.backup.retention import apply_retention
 from activities.backup.snapshots import URL_SECONDS, Snapshots, parsing_output
 from activities.machine.run_command import run_operation
 from activities.store.memory import read_memory

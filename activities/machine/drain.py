@@ -21,7 +21,8 @@ from wdrip.errors import PermanentError, UnreachableError, WdripError
 from wdrip.models.api.node_pool import DrainPolicy
 from wdrip.models.base.refusal import find_refusal
 from wdrip.models.base.text import abbreviate_list
-from wdrip.models.observation.workload import BudgetState, EvictedWorkloads, PodState, UnreadyWorkload
+from wdrip.models.observation.pools import EvictedWorkloads, UnreadyWorkload
+from wdrip.models.observation.workload import BudgetState, PodState
 from wdrip.planning.pools.drain import (
     DETACH_DEADLINE,
     DrainOutcome,

@@ -21,7 +21,8 @@ from wdrip.models.observation.cluster import (
     Observed,
     RetiredMachine,
 )
-from wdrip.models.observation.workload import LOST_VOLUMES, EvictedWorkloads, WorkloadWait
+from wdrip.models.observation.pools import EvictedWorkloads, WorkloadWait
+from wdrip.models.observation.workload import LOST_VOLUMES
 from wdrip.models.reconcile.local_data import LocalVolume, NodeData
 from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.facts.control_plane import ControlPlane

@@ -19,7 +19,8 @@ from wdrip.errors import WdripError
 from wdrip.models.base.text import truncate
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import NodePoolState, Observed
-from wdrip.models.observation.workload import BudgetState, PoolObservation, VolumeState, Workload
+from wdrip.models.observation.pools import PoolObservation
+from wdrip.models.observation.workload import BudgetState, VolumeState, Workload
 from wdrip.models.reconcile.local_data import NodeData
 from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.pool_facts import SpotVolumes

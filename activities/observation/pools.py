@@ -13,7 +13,8 @@ from wdrip.models.cluster.digests import reserves_resources
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.observation.cluster import ApiRead, ClusterObservation, MachineState, NodePoolState
-from wdrip.models.observation.workload import REGION, NodeCapacity, NodeLoad, PoolObservation, Workload
+from wdrip.models.observation.pools import NodeLoad, PoolObservation
+from wdrip.models.observation.workload import REGION, NodeCapacity, Workload
 from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.pool_memory import PoolMemory
 from wdrip.planning.facts.control_plane import ControlPlane

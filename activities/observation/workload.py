@@ -44,7 +44,8 @@ from wdrip.models.observation.cluster import (
     NodePoolState,
     NodeState,
 )
-from wdrip.models.observation.workload import BudgetState, NodeCapacity, NodeLoad, PodState, VolumeState
+from wdrip.models.observation.pools import NodeLoad
+from wdrip.models.observation.workload import BudgetState, NodeCapacity, PodState, VolumeState
 from wdrip.planning.pools.disk_zones import is_waiting
 from wdrip.planning.pools.drain import loads_by_node, node_load
 from wdrip.planning.pools.shrink import MAX_REMOVALS

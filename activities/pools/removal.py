@@ -49,7 +49,7 @@ from wdrip.planning.pools.autoscaler.scale_down import why_unsafe_to_evict
 from wdrip.planning.pools.batch import Batch, can_grow_back, plan_batch, predict_replacement
 from wdrip.planning.pools.drain import DrainOutcome, DrainRound
 from wdrip.planning.pools.node_labels import find_user_labels, plan_carry_over
-from wdrip.planning.pools.shrink import confirm_removals
+from wdrip.planning.pools.recheck import confirm_removals
 from wdrip.planning.workloads.removal import assess_removal
 from wdrip.planning.workloads.reservation import Reservation
 from wdrip.planning.workloads.scheduling import needs_eviction

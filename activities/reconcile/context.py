@@ -21,7 +21,7 @@ from wdrip.errors import TemporaryError, WdripError
 from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord
 from wdrip.models.observation.cluster import ClusterObservation, Observed
-from wdrip.models.observation.workload import ScalingDecision
+from wdrip.models.observation.pools import ScalingDecision
 from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.pause import Pause
 from wdrip.models.reconcile.stored_memory import REWRITE_AFTER, StoredMemory

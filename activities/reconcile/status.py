@@ -28,10 +28,9 @@ from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.events.event import Event
 from wdrip.models.observation.addon import AddonHealth
 from wdrip.models.observation.cluster import Observed
-from wdrip.models.observation.workload import PoolObservation, ScalingDecision
+from wdrip.models.observation.pools import PoolObservation, ScalingDecision
 from wdrip.models.reconcile.attempt import MASTERS, Attempt, pool_group
 from wdrip.models.reconcile.memory import Memory
-from wdrip.planning.change.sequencer import change_conditions
 from wdrip.planning.etcd.space import describe_database_size
 from wdrip.planning.facts.blockers import (
     FailedWrite,
@@ -40,7 +39,7 @@ from wdrip.planning.facts.blockers import (
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.topology import missing_labels
 from wdrip.planning.gates.pause import hold_if_paused
-from wdrip.planning.masters.status import masters_status
+from wdrip.planning.masters.status import change_conditions, masters_status
 from wdrip.planning.pools.drain import BlockedPod, find_blocked_pods
 from wdrip.planning.pools.node_labels import (
     find_outdated_taint_changes,

@@ -10,8 +10,8 @@ from activities.reconcile.reconcile import reconcile
 from activities.reconcile.tasks import PassTask
 from starters.client.health import Facts, build_status
 from starters.client.status_models import ClusterHealth
-from tests.wdrip.planning.change.clusters import apply, carry_out, cluster
-from tests.wdrip.planning.change.upgrades import BEFORE
+from tests.wdrip.planning.change.clusters import NOW, V36, V37, apply, carry_out, cluster, upgrade
+from tests.wdrip.planning.change.upgrades import BEFORE, NEW_MASTER, OLD_MASTER, OLD_WORKER, member, run_until
 from tests.world.access import SimulatedAccess
 from tests.world.examples import example_config
 from tests.world.existing import add_running_cluster
@@ -19,8 +19,10 @@ from tests.world.world import World
 from wdrip import names
 from wdrip.models.api.conditions import ConditionType, Reason
 from wdrip.models.backup.health import BackupHealth
+from wdrip.models.backup.index import BackupIndex
 from wdrip.models.change_state.change import StageKind
 from wdrip.models.observation.addon import AddonHealth
+from wdrip.planning.change.rollback import plan_rollback
 from wdrip.planning.change.stopped import advise_on_stopped, is_half_done
 from wdrip.planning.masters.status import masters_status
 from wdrip.planning.pools.status import pool_status
@@ -120,6 +122,16 @@ def test_a_stopped_change_is_half_done_only_if_a_part_of_it_is_in_effect(edits, 
         assert ("wdrip upgrade" in advise_on_stopped(record)) == ("kubernetes.version" in edits)
         completed = carry_out(record, apply(record, edits))
         assert not is_half_done(completed, has_outdated_masters=False)
+
+
+def test_both_ways_out_of_a_half_done_upgrade_end_that_state():
+    stopped = carry_out(BEFORE, apply(BEFORE, {"kubernetes.version": "1.37.3"}), StageKind.UPDATE_ADDONS)
+    completed = carry_out(stopped, upgrade(stopped, "1.37.3"))
+    machines, members = [OLD_MASTER, NEW_MASTER, OLD_WORKER], [member(OLD_MASTER), member(NEW_MASTER)]
+    rolled_back = run_until(stopped, plan_rollback(stopped, machines, members, BackupIndex(), NOW))
+    records = stopped, completed, rolled_back
+    assert [is_half_done(one, has_outdated_masters=False) for one in records] == [True, False, False]
+    assert [(one.software, one.worker_software) for one in records[1:]] == [(V37, None), (V36, None)]
 
 
 def test_nodes_without_the_users_network_are_not_ready_and_are_not_healed(views, monkeypatch):

@@ -9,8 +9,9 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from temporalio.runtime import MetricBuffer, Runtime, TelemetryConfig
 
-from activities.backup.backups import Backups, apply_retention
+from activities.backup.backups import Backups
 from activities.backup.copies import Copies
+from activities.backup.retention import apply_retention
 from activities.backup.schedules import find_attempt
 from activities.support import clock
 from activities.tasks import CopyTask

@@ -4,7 +4,8 @@ from datetime import timedelta
 
 import pytest
 
-from activities.backup.backups import Backups, apply_retention
+from activities.backup.backups import Backups
+from activities.backup.retention import apply_retention
 from activities.support import clock
 from activities.tasks import BackupTask
 from tests.activities.backup.harness import Harness, backed_up_cloud, running

@@ -19,7 +19,7 @@ from wdrip.clients.ecs_catalogue import InstanceType
 from wdrip.models.api.resources import POOL_FINALIZER
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import Observed
-from wdrip.models.observation.workload import ScalingDecision
+from wdrip.models.observation.pools import ScalingDecision
 from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.facts.symptoms import refresh_memory
 from wdrip.planning.pools.autoscaler.plan import plan_autoscaling

@@ -12,8 +12,8 @@ from wdrip.models.observation.workload import HOSTNAME
 from wdrip.models.reconcile.decision import Settled
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.topology import instance_of
+from wdrip.planning.pools.held import list_held
 from wdrip.planning.pools.machines import MAX_HELD
-from wdrip.planning.pools.shrink import list_held
 
 
 def forbid():

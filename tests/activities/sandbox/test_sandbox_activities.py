@@ -8,7 +8,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from activities.backup.backups import apply_retention
+from activities.backup.retention import apply_retention
 from activities.delete.teardown import CloudResources
 from activities.machine.lookup import machines_in_service
 from activities.recovery.old_machines import OldMachines

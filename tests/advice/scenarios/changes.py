@@ -5,6 +5,7 @@ _ROLLOUT = "tests/starters/test_rollout.py::test_"
 _PREFLIGHT = "tests/activities/change/preflight/test_preflight_checks.py::test_"
 _OVERLOAD = "tests/world/adversarial/test_overloads.py::test_"
 _SAFE = "tests/starters/test_safe_defaults.py::test_"
+_VERDICT = "tests/workflows/test_verdict.py::test_"
 _CASCADE = "tests/starters/test_cascade.py::test_"
 
 _STOP = _CHANGE + "a_change_is_stopped_and_leaves_the_cluster_as_it_was"
@@ -19,6 +20,14 @@ SCENARIOS: dict[tuple[str, str], tuple[int, list[str]]] = {
             "tests/starters/test_apply.py::test_"
             "a_rejected_manifest_fails_the_command_and_the_status_until_it_is_mended"
         ],
+    ),
+    ("wdrip/planning/change/stopped.py", "wdrip apply"): (
+        1,
+        [_VERDICT + "a_stopped_change_is_half_done_only_if_a_part_of_it_is_in_effect"],
+    ),
+    ("wdrip/planning/change/stopped.py", "wdrip upgrade"): (
+        2,
+        [_VERDICT + "both_ways_out_of_a_half_done_upgrade_end_that_state"],
     ),
     ("wdrip/planning/change/manifests.py", "wdrip apply"): (
         1,

@@ -14,7 +14,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from activities.backup.backups import apply_retention
+from activities.backup.retention import apply_retention
 from activities.create.checklist import _require_unused_name
 from activities.create.secrets import Secrets
 from activities.recovery.deltas import _read_point

@@ -12,8 +12,8 @@ from hypothesis import strategies as st
 from tests.wdrip.models.schemas import accepts, schema_of
 from tests.world.examples import NODE_POOL
 from wdrip.errors import InvalidInput
-from wdrip.models.api.conditions import ConditionType, Reason
-from wdrip.models.api.node_pool import Condition, NodePoolSpec, NodePoolStatus, PoolPhase
+from wdrip.models.api.conditions import Condition, ConditionType, Reason
+from wdrip.models.api.node_pool import NodePoolSpec, NodePoolStatus, PoolPhase
 from wdrip.models.api.resources import node_pool_crd
 
 SCHEMA = schema_of(node_pool_crd())

@@ -9,14 +9,14 @@ from hypothesis import strategies as st
 from pydantic import BaseModel
 
 from tests.wdrip.models.records import NOW, record
-from wdrip.models.api.node_pool import Condition
+from wdrip.models.api.conditions import Condition
 from wdrip.models.backup.health import BackupHealth
 from wdrip.models.base.text import MAX_FAILURE_BYTES, MAX_TEXT_LENGTH, truncate
 from wdrip.models.cluster.operation import Operation
 from wdrip.models.cluster.progress import Progress, Step
 from wdrip.models.cluster.record import MAX_NOTES, ClusterRecord
 from wdrip.models.observation.cluster import ClusterObservation
-from wdrip.models.observation.workload import PoolObservation
+from wdrip.models.observation.pools import PoolObservation
 from wdrip.models.reconcile.attempt import MAX_ATTEMPTS, RETENTION, Attempt, Outcome
 from wdrip.models.reconcile.decision import Act, QuorumLost, Wait
 from wdrip.models.reconcile.members import Health

@@ -30,7 +30,7 @@ from wdrip.models.change_state.template import Template
 from wdrip.models.cluster.digests import DesiredSpecs, master_digest, pool_digest, worker_digest
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import Observed
-from wdrip.models.observation.workload import PoolObservation
+from wdrip.models.observation.pools import PoolObservation
 from wdrip.models.reconcile.attempt import Attempt, Outcome, pool_group
 from wdrip.models.reconcile.decision import Act, Wait
 from wdrip.models.reconcile.memory import Memory

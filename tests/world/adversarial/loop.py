@@ -39,7 +39,7 @@ from wdrip.models.reconcile.problem import Problem
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.models.reconcile.stored_memory import StoredMemory
 from wdrip.planning.facts.control_plane import ControlPlane
-from wdrip.planning.pools.shrink import confirm_removals
+from wdrip.planning.pools.recheck import confirm_removals
 from workflows.cluster.state import RECONCILE, ReconcileState
 from workflows.cluster.steps import STEP_SPECS, get_deadline, make_failed_attempts
 

@@ -13,7 +13,7 @@ from wdrip.models.reconcile.attempt import Attempt, Outcome
 from wdrip.models.reconcile.decision import Act, QuorumLost
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.etcd.quorum import quorum
-from wdrip.planning.healing.outage import LOST_AFTER, START_TIMEOUT
+from wdrip.planning.healing.quorum_loss import LOST_AFTER, START_TIMEOUT
 
 GRACE = timedelta(minutes=3)
 """How long a machine must have been healthy before harming it is wrong: a step starts a little after the pass

@@ -17,7 +17,8 @@ from wdrip.models.base.text import Text
 from wdrip.models.base.workflow_state import WorkflowState
 from wdrip.models.change_state.findings import Finding
 from wdrip.models.cluster.record import MachineRecord
-from wdrip.models.observation.workload import EvictedWorkloads, PoolObservation, Workload
+from wdrip.models.observation.pools import EvictedWorkloads, PoolObservation
+from wdrip.models.observation.workload import Workload
 from wdrip.models.reconcile.dependents import Dependents
 from wdrip.models.reconcile.load import LoadCheck
 from wdrip.models.reconcile.local_data import LocalVolume, NodeData

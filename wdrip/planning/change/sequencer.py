@@ -6,11 +6,11 @@ The planners of masters and pools replace the machines. For those stages, this m
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from wdrip.models.api.conditions import Condition, ConditionType, Reason
+from wdrip.models.api.conditions import Reason
 from wdrip.models.base.text import MAX_TEXT_LENGTH, abbreviate_list
 from wdrip.models.change_state.change import Change, ChangePhase, ChangeStage, RolloutStatus, StageKind
 from wdrip.models.change_state.template import Template
-from wdrip.models.observation.workload import PoolObservation
+from wdrip.models.observation.pools import PoolObservation
 from wdrip.models.reconcile.attempt import Outcome
 from wdrip.models.reconcile.decision import Act, Decision, Settled, Target, Wait
 from wdrip.models.reconcile.step_kind import StepKind
@@ -240,18 +240,3 @@ class _Stage:
         with_title = f"{self.stage.title}: {why}"
         message = with_title if len(with_title) <= MAX_TEXT_LENGTH else why
         return Wait(message=message, reason_code=Reason.CHANGE_RUNNING)
-
-
-def change_conditions(change: Change | None) -> list[Condition]:
-    """Return the condition `Changing`, unless the last change is done."""
-    if change is None or change.phase is ChangePhase.DONE:
-        return []
-    running = change.phase is ChangePhase.RUNNING
-    return [
-        Condition(
-            type=ConditionType.CHANGING,
-            status="True" if running else "False",
-            reason=Reason.CHANGE_RUNNING if running else Reason.CHANGE_STOPPED,
-            message=change.describe() + (f": {change.stage.title}" if running and change.stage else ""),
-        )
-    ]

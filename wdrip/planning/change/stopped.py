@@ -22,6 +22,9 @@ def advise_on_stopped(record: ClusterRecord) -> str:
     stages = record.change.stages if record.change else []
     # Only an upgrade and its rollback give the worker nodes another package.
     if record.way_back and any(stage.kind is StageKind.ROLL_POOLS and stage.template for stage in stages):
-        command, version = f"wdrip upgrade {record.name}", record.way_back.new.software.versions.kubernetes
-        return f"complete it with `{command} --kubernetes {version}`, or roll back with `{command} --back`"
+        version = record.way_back.new.software.versions.kubernetes
+        return (
+            f"complete it with `wdrip upgrade {record.name} --kubernetes {version}`, "
+            f"or roll back with `wdrip upgrade {record.name} --back`"
+        )
     return "run `wdrip apply --config FILE` with the corrected file to complete it, or with the earlier file"

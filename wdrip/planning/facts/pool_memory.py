@@ -6,7 +6,7 @@ from datetime import datetime
 
 from wdrip.models.cluster.digests import pool_digest
 from wdrip.models.observation.cluster import ClusterObservation, NodePoolState
-from wdrip.models.observation.workload import PoolObservation
+from wdrip.models.observation.pools import PoolObservation
 from wdrip.models.reconcile.attempt import Outcome, pool_group
 from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.pool_memory import PoolMemory, Stall

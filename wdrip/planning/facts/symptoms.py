@@ -10,7 +10,7 @@ from types import MappingProxyType
 
 from wdrip import names
 from wdrip.models.observation.cluster import ClusterObservation, Discovery
-from wdrip.models.observation.workload import PoolObservation
+from wdrip.models.observation.pools import PoolObservation
 from wdrip.models.reconcile.attempt import Attempt, Outcome
 from wdrip.models.reconcile.machine import KnownMachine
 from wdrip.models.reconcile.members import Health

@@ -19,8 +19,8 @@ from wdrip.planning.facts.retries import JOIN_GRACE, MAX_TRIES, RECENT
 from wdrip.planning.facts.topology import is_node_healthy
 from wdrip.planning.healing.breakers import CircuitBreakers, list_healed_pools
 from wdrip.planning.pools.accepted import for_new_machines
+from wdrip.planning.pools.held import report_held
 from wdrip.planning.pools.machines import find_refused_join
-from wdrip.planning.pools.shrink import report_held
 from wdrip.planning.pools.spec import find_pool_problems
 
 _JOIN_FIELDS = ("metadata.name", "spec.labels", "spec.taints", "spec.kubeletArguments", "spec.setup")

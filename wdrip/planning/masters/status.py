@@ -10,11 +10,11 @@ from wdrip.models.backup.health import BackupHealth
 from wdrip.models.base.event_kind import EventKind
 from wdrip.models.base.parsing import Document
 from wdrip.models.base.text import Text
+from wdrip.models.change_state.change import Change, ChangePhase
 from wdrip.models.observation.addon import AddonHealth
 from wdrip.models.reconcile.decision import Decision, Wait
 from wdrip.models.reconcile.master_replicas import ReplicasCheck, check_replicas
 from wdrip.models.reconcile.problem import Problem
-from wdrip.planning.change.sequencer import change_conditions
 from wdrip.planning.etcd.space import describe_database_size, is_nearly_full
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.masters.certificates import describe_expiry, expires_soon
@@ -182,3 +182,18 @@ def _etcd_conditions(plane: ControlPlane) -> Iterator[Condition]:
         message = "the members' data could not be compared, and wdrip retries every hour; "
         message += "see /var/lib/wdrip/operations/compare-etcd-data/log on the masters"
         yield _condition(Type.ETCD_CONSISTENT, None, Reason.NOT_COMPARED, message)
+
+
+def change_conditions(change: Change | None) -> list[Condition]:
+    """Return the condition `Changing`, unless the last change is done."""
+    if change is None or change.phase is ChangePhase.DONE:
+        return []
+    running = change.phase is ChangePhase.RUNNING
+    return [
+        Condition(
+            type=Type.CHANGING,
+            status="True" if running else "False",
+            reason=Reason.CHANGE_RUNNING if running else Reason.CHANGE_STOPPED,
+            message=change.describe() + (f": {change.stage.title}" if running and change.stage else ""),
+        )
+    ]

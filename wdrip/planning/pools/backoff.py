@@ -7,7 +7,7 @@ from itertools import takewhile
 
 from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.cluster import MachineState, NodePoolState
-from wdrip.models.observation.workload import PoolObservation
+from wdrip.models.observation.pools import PoolObservation
 from wdrip.models.reconcile.attempt import Attempt, Outcome, pool_group
 from wdrip.models.reconcile.decision import Wait
 from wdrip.models.reconcile.memory import Memory

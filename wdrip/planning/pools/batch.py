@@ -7,18 +7,8 @@ from datetime import datetime, timedelta
 from wdrip.models.api.conditions import Reason
 from wdrip.models.api.node_pool import DrainPolicy, NodePoolSpec
 from wdrip.models.observation.cluster import NodePoolState
-from wdrip.models.observation.workload import (
-    HOSTNAME,
-    INSTANCE_TYPE,
-    ZONE,
-    Amounts,
-    EvictedWorkloads,
-    NodeCapacity,
-    PoolObservation,
-    UnreadyWorkload,
-    Workload,
-    WorkloadWait,
-)
+from wdrip.models.observation.pools import EvictedWorkloads, PoolObservation, UnreadyWorkload, WorkloadWait
+from wdrip.models.observation.workload import HOSTNAME, INSTANCE_TYPE, ZONE, Amounts, NodeCapacity, Workload
 from wdrip.models.reconcile.attempt import RETENTION, Outcome, pool_group
 from wdrip.models.reconcile.decision import Wait
 from wdrip.models.reconcile.step_kind import StepKind

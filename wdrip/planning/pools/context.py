@@ -6,7 +6,7 @@ from typing import Self
 
 from wdrip.models.api.node_pool import Strategy
 from wdrip.models.observation.cluster import NodePoolState
-from wdrip.models.observation.workload import PoolObservation, ScalingDecision
+from wdrip.models.observation.pools import PoolObservation, ScalingDecision
 from wdrip.models.reconcile.attempt import pool_group
 from wdrip.models.reconcile.decision import Act, Target
 from wdrip.models.reconcile.pool_memory import PoolMemory

@@ -10,7 +10,8 @@ from dataclasses import dataclass
 
 from wdrip import names
 from wdrip.models.observation.cluster import NodePoolState
-from wdrip.models.observation.workload import ZONE, DiskWait, NodeCapacity, PodState, Workload
+from wdrip.models.observation.pools import DiskWait
+from wdrip.models.observation.workload import ZONE, NodeCapacity, PodState, Workload
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.retries import RECENT

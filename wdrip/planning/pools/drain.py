@@ -26,7 +26,8 @@ from wdrip.models.base.refusal import Refusal
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.base.times import format_duration
 from wdrip.models.observation.cluster import NodeState
-from wdrip.models.observation.workload import BudgetState, NodeLoad, PodState
+from wdrip.models.observation.pools import NodeLoad
+from wdrip.models.observation.workload import BudgetState, PodState
 from wdrip.planning.workloads.scheduling import group_by_node, needs_eviction, selects
 
 MAX_EVICTIONS = 20

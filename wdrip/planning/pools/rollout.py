@@ -11,7 +11,7 @@ from wdrip.models.api.conditions import Reason
 from wdrip.models.base.refusal import describe_failure
 from wdrip.models.change_state.change import RolloutStatus
 from wdrip.models.observation.cluster import MachineState, NodePoolState
-from wdrip.models.observation.workload import PoolObservation
+from wdrip.models.observation.pools import PoolObservation
 from wdrip.models.reconcile.attempt import Outcome
 from wdrip.models.reconcile.decision import Act, Decision, Settled, Wait
 from wdrip.models.reconcile.step_kind import StepKind

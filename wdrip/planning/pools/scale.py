@@ -17,7 +17,7 @@ from wdrip.models.api.conditions import Reason
 from wdrip.models.base.text import MAX_TEXT_LENGTH, abbreviate_list, singular_or_plural
 from wdrip.models.change_state.findings import Finding
 from wdrip.models.observation.cluster import NodePoolState
-from wdrip.models.observation.workload import PoolObservation, ScalingDecision
+from wdrip.models.observation.pools import PoolObservation, ScalingDecision
 from wdrip.models.reconcile.decision import Act, Decision, Settled, Target, Wait, first_of
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.control_plane import ControlPlane
@@ -29,9 +29,10 @@ from wdrip.planning.pools import grow, reclaims, rollout, shrink
 from wdrip.planning.pools.accepted import as_accepted
 from wdrip.planning.pools.backoff import join_backoff, write_backoff
 from wdrip.planning.pools.context import PoolContext
+from wdrip.planning.pools.failed import remove_failed, report_unremoved
+from wdrip.planning.pools.held import list_held
 from wdrip.planning.pools.machines import classify_machines, find_replacements
 from wdrip.planning.pools.outdated import Rollout, find_rollout
-from wdrip.planning.pools.shrink import list_held
 from wdrip.planning.pools.size import contested_until, effective_size
 from wdrip.planning.pools.spec import find_pool_problems
 from wdrip.planning.pools.spot_volumes import list_losses
@@ -119,7 +120,7 @@ def _list_other_waits(context: PoolContext) -> tuple[Wait | None, ...]:
         wait_for_uncertain(context.plane, context.machines.all),
         wait_if_protected(context.pool),
         rollout.report_rollout(context),
-        shrink.report_unremoved(context),
+        report_unremoved(context),
     )
 
 
@@ -130,7 +131,7 @@ def _replace_lost(context: PoolContext) -> Decision:
         return Settled()
     facts = context.facts.model_copy(update={"refusal": ""})
     context = replace(context, pool=pool, facts=facts, scaling=None, rollout=Rollout())
-    urgent = reclaims.plan_during_reclaims(context) or shrink.remove_failed(context)
+    urgent = reclaims.plan_during_reclaims(context) or remove_failed(context)
     if urgent or context.surplus < 0 or context.machines.joining or context.machines.refused:
         return urgent or _plan_without_excess(
             context.with_size(max(pool.desired, len(context.machines.active)))
@@ -194,11 +195,7 @@ def _plan_size(context: PoolContext) -> tuple[int, Act | Wait | Settled]:
 def _plan_machines(context: PoolContext) -> Decision:
     """Return the next step towards the desired number of machines."""
     machines, desired = context.machines, context.pool.desired
-    urgent = (
-        reclaims.plan_during_reclaims(context)
-        or shrink.remove_failed(context)
-        or remove_unused_surge(context)
-    )
+    urgent = reclaims.plan_during_reclaims(context) or remove_failed(context) or remove_unused_surge(context)
     if urgent:
         return urgent
     if context.rollout.is_active and (decision := _plan_rollout(context)) is not None:

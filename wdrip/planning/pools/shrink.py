@@ -1,4 +1,4 @@
-"""Choosing the machines to remove from a pool, and reporting those that are held.
+"""Choosing the machines to remove from a pool.
 
 If a drain times out, that machine is skipped for a while and another is removed instead. This is not done for
 a machine that could not be deleted: the cause, e.g. a missing permission, mostly affects the next machine
@@ -6,41 +6,28 @@ too, and each would be drained for nothing.
 """
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
-from datetime import datetime, timedelta
+from collections.abc import Sequence
+from datetime import datetime
 
 from wdrip.models.api.conditions import Reason
-from wdrip.models.api.node_pool import Strategy
 from wdrip.models.base.refusal import describe_failure
-from wdrip.models.base.text import MAX_TEXT_LENGTH, singular_or_plural
-from wdrip.models.observation.cluster import ApiRead, MachineState, NodePoolState
-from wdrip.models.observation.workload import NodeLoad
+from wdrip.models.base.text import MAX_TEXT_LENGTH
+from wdrip.models.observation.cluster import ApiRead, MachineState
+from wdrip.models.observation.pools import NodeLoad
 from wdrip.models.reconcile.attempt import Attempt
 from wdrip.models.reconcile.decision import Act, Decision, Target, Wait
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts import symptoms
-from wdrip.planning.facts.advice import advise_replacement
-from wdrip.planning.facts.circuit_breakers import TRIP_THRESHOLD, is_tripped
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.remediation import CONFIRM_AFTER
-from wdrip.planning.facts.retries import SETUP_STEPS
-from wdrip.planning.facts.system_events import find_due, find_near
-from wdrip.planning.facts.topology import describe_machines, instance_of
-from wdrip.planning.gates.crds import describe_crd_problem
+from wdrip.planning.facts.system_events import find_near
 from wdrip.planning.gates.machine_guards import wait_for_uncertain
 from wdrip.planning.pools.backoff import counts_as_removal, is_undeletable, removal_backoff, write_backoff
 from wdrip.planning.pools.batch import wait_for_workloads
 from wdrip.planning.pools.context import PoolContext
 from wdrip.planning.pools.grow import MAX_LAUNCHES
-from wdrip.planning.pools.held import explain_hold
-from wdrip.planning.pools.machines import (
-    classify_machines,
-    has_failed_rollout,
-    has_failed_setup,
-    join_deadline,
-)
-from wdrip.planning.pools.outdated import find_rollout
-from wdrip.planning.pools.size import effective_size, is_being_removed
+from wdrip.planning.pools.held import report_held, sort_held
+from wdrip.planning.pools.size import is_being_removed
 
 MAX_REMOVALS = 5
 """How many machines are drained in parallel: their pods all need new Nodes at once."""
@@ -53,7 +40,7 @@ def plan_shrinking(context: PoolContext) -> Decision:
     reason = f"pool {pool.name} scales down from {len(machines.active)} to {pool.desired}"
     if draining := find_autoscaler_drains(context, min(excess, MAX_REMOVALS)):
         # Resume the autoscaler's scale-down. Passing a size makes the step recheck the autoscaler's rules.
-        return _wait_if_unreadable(context, draining) or _remove(context, draining, reason, pool.desired)
+        return _wait_if_unreadable(context, draining) or remove_now(context, draining, reason, pool.desired)
     candidates = _sort_for_removal(context)
     requested_removals = context.memory.ordered_removals  # Those that a user asked for; None if unknown.
     if context.is_shrink_requested:
@@ -133,7 +120,7 @@ def _remove_requested(
     plane = context.plane
     removable = [machine for machine in candidates if not plane.why_data_held(machine)]
     if not removable:
-        return _keep_serving(context, _sort_held(candidates))
+        return _keep_serving(context, sort_held(candidates))
     return remove_some(
         context, [*removable[:count], *_list_fallbacks(plane, removable, count)], count, reason
     )
@@ -143,11 +130,6 @@ def _keep_serving(context: PoolContext, held: Sequence[MachineState]) -> Decisio
     """Undo an interrupted drain of one of the held machines, or else report the first."""
     ids = {one.instance_id for one in held if not context.plane.is_left_cordoned(one.instance_id)}
     return uncordon_first(context, ids) or report_held(context.plane, held[0])
-
-
-def _sort_held(machines: Iterable[MachineState]) -> list[MachineState]:
-    """Sort held machines so that every pass reports the same ones as surplus: the newest."""
-    return sorted(machines, key=lambda machine: (machine.created, machine.instance_id), reverse=True)
 
 
 def _list_fallbacks(
@@ -201,7 +183,7 @@ def plan_deletion(context: PoolContext) -> Decision:
     candidates = [*machines.failed, *_sort_for_removal(context), *machines.held]
     removable = [machine for machine in candidates if not context.plane.why_data_held(machine)]
     if not removable:
-        return _keep_serving(context, _sort_held(candidates))
+        return _keep_serving(context, sort_held(candidates))
     return _remove_first(context, removable, MAX_REMOVALS, f"pool {name} is deleted")
 
 
@@ -220,67 +202,6 @@ def _wait_for_unlisted(plane: ControlPlane, pool: str) -> Wait | None:
     return None
 
 
-def remove_failed(context: PoolContext) -> Act | Wait | None:
-    """Remove failed machines before others are launched, so that a pool never costs more than it should."""
-    plane, machines = context.plane, context.machines
-    failed = [
-        machine
-        for machine in machines.failed
-        if removal_backoff(plane, machine, context.facts) is None and not plane.why_held(machine)
-    ]
-    protected = _find_protected_by_breaker(context, failed)
-    if removable := [machine for machine in failed if machine not in protected][:MAX_LAUNCHES]:
-        problem = _describe_failed_launch(plane, removable[0])
-        return _remove(context, removable, f"{describe_machines(removable)} {problem}")
-    return _report_circuit_breaker(context, protected) if protected else None
-
-
-def report_unremoved(context: PoolContext) -> Wait | None:
-    """Return a wait if a failed machine could not be removed. It is still billed."""
-    for machine in context.machines.failed:
-        backoff = removal_backoff(context.plane, machine, context.facts)
-        if backoff and not context.plane.why_held(machine):
-            return _wait_for_retry(context, machine, backoff[1], backoff[0], "its launch failed")
-    return None
-
-
-def _find_protected_by_breaker(context: PoolContext, failed: Sequence[MachineState]) -> list[MachineState]:
-    """Return the failed machines that had a Node, if they are so many that the circuit breaker keeps them.
-
-    Failures in the set-up do not count. Neither do a rollout's new machines, which fail together while the
-    old ones still run.
-    """
-    plane, machines = context.plane, context.machines
-    had_node = [
-        machine
-        for machine in failed
-        if plane.memory.machine(machine.instance_id).joined
-        and not has_failed_rollout(plane, machine)
-        and not has_failed_setup(plane, machine)
-    ]
-    return had_node if is_tripped(len(had_node), len(machines.all) - len(machines.held)) else []
-
-
-def _report_circuit_breaker(context: PoolContext, protected: Sequence[MachineState]) -> Wait:
-    state = singular_or_plural(protected, "had a Node and is", "had Nodes and are")
-    return Wait(
-        message=f"{len(protected)} of {len(context.machines.all)} machines failed at once, more than "
-        f"{TRIP_THRESHOLD:.0%}: {describe_machines(protected)} {state} not replaced; "
-        f"{advise_replacement(context.plane, protected)}",
-        until=context.plane.at + timedelta(minutes=1),
-        reason_code=Reason.CIRCUIT_BREAKER,
-    )
-
-
-def _describe_failed_launch(plane: ControlPlane, machine: MachineState) -> str:
-    if has_failed_setup(plane, machine):
-        return f"failed in the set-up: {plane.last_error(machine.instance_id, *SETUP_STEPS)}"
-    if has_failed_rollout(plane, machine):
-        return f"failed in the rollout: {plane.last_error(machine.instance_id, StepKind.GROW_POOLS)}"
-    minutes = (join_deadline(plane, machine) - machine.created) // timedelta(minutes=1)
-    return f"failed, or had no Node {minutes} minutes after the launch; being replaced"
-
-
 def remove_unneeded(context: PoolContext) -> Act | None:
     """Remove the Nodes that the autoscaler chose, if that leaves the pool at exactly the autoscaler's size.
     The step also writes that size to the NodePool, so it is not planned while that write backs off."""
@@ -292,49 +213,7 @@ def remove_unneeded(context: PoolContext) -> Act | None:
     chosen = [machine for machine in active if machine.node_name in scaling.remove]
     if not chosen or len(chosen) != len(active) - scaling.desired:
         return None
-    return _remove(context, chosen[:MAX_LAUNCHES], scaling.reason, scaling.desired)
-
-
-def confirm_removals(plane: ControlPlane, pool: str, planned: Sequence[str]) -> tuple[str, ...]:
-    """Return the `planned` instance ids that must still be removed; empty if that cannot be determined.
-
-    A SHRINK_POOL step calls this with a fresh observation before each deletion, because a user may have
-    raised the size during a long drain.
-    """
-    state = next((state for state in plane.observation.node_pools or () if state.name == pool), None)
-    if state is None or plane.observation.nodes is None or describe_crd_problem(plane, state):
-        return ()
-    machines = classify_machines(plane, pool)
-    size = effective_size(plane, state, removing=planned)
-    if state.spec.autoscaling is not None:
-        # A size above max may stay in the spec: another writer resets it, or wdrip's write is refused.
-        size = min(size, state.spec.autoscaling.max)
-    # A user may have paused the Node by annotation during the drain, after the removal was planned.
-    paused = {instance_of(node.name) for node in plane.observation.nodes if node.paused}
-    unpaused = [instance_id for instance_id in planned if instance_id not in paused]
-    # Of these, failed machines are removed at any size, and broken ones only if the pool is deleted.
-    removable = {machine.instance_id for machine in machines.failed}
-    if state.deleting:
-        removable.update(machine.instance_id for machine in machines.held)
-    # Active machines are removed only as far as the pool still has too many.
-    active = {machine.instance_id for machine in machines.active}
-    min_size = _lowest_allowed_size(plane, state, size, removing=active.intersection(planned))
-    excess = len(active) if state.deleting else max(0, len(machines.confirmed) - min_size)
-    if state.problems and not state.deleting:
-        # The size may be among the fields that cannot be parsed.
-        excess = 0
-    removable.update([instance_id for instance_id in unpaused if instance_id in active][:excess])
-    return tuple(instance_id for instance_id in unpaused if instance_id in removable)
-
-
-def _lowest_allowed_size(plane: ControlPlane, pool: NodePoolState, size: int, removing: set[str]) -> int:
-    """Return `size`, minus maxUnavailable if a rollout replaces all the instances in `removing`."""
-    rollout = find_rollout(plane, pool)
-    outdated = {machine.instance_id for machine in rollout.due}
-    if rollout.is_active and removing <= outdated:
-        _, max_unavailable = (pool.spec.strategy or Strategy()).limits(size)
-        return size - max_unavailable
-    return size
+    return remove_now(context, chosen[:MAX_LAUNCHES], scaling.reason, scaling.desired)
 
 
 def with_target(decision: Decision, **fields: object) -> Decision:
@@ -342,40 +221,6 @@ def with_target(decision: Decision, **fields: object) -> Decision:
     if not isinstance(decision, Act):
         return decision
     return decision.model_copy(update={"target": decision.target.model_copy(update=fields)})
-
-
-def list_held(plane: ControlPlane, pool: NodePoolState) -> list[Wait]:
-    """Return a notice for each machine that is surplus, broken, outdated or due for ECS maintenance, but is
-    held: its local volumes or its subscription prevent its deletion."""
-    has_subscriptions = any(machine.subscribed_until for machine in plane.machines_by_pool.get(pool.name, ()))
-    if describe_crd_problem(plane, pool) or not (plane.observation.node_data or has_subscriptions):
-        return []
-    machines = classify_machines(plane, pool.name)
-    ready = {machine.instance_id for machine in machines.ready}
-    events = find_due(plane.memory, ready, plane.config.maintenance_windows, plane.at)
-    unwanted = {*plane.memory.held, *(event.instance_id for event in events)}
-    surplus = _list_held_surplus(plane, pool, machines.active)
-    unwanted |= {one.instance_id for one in (*surplus, *machines.failed, *find_rollout(plane, pool).held)}
-    held = (
-        machine for machine in machines.all if machine.instance_id in unwanted and plane.why_held(machine)
-    )
-    return [report_held(plane, machine) for machine in held]
-
-
-def _list_held_surplus(
-    plane: ControlPlane, pool: NodePoolState, active: Sequence[MachineState]
-) -> list[MachineState]:
-    """Return the machines with local data that remain too many after a requested scale-down or deletion."""
-    requested = plane.memory.pool(pool.name).ordered_removals
-    count = len(active) if pool.deleting else requested or 0
-    held = [machine for machine in active if plane.why_data_held(machine)] if count else []
-    return _sort_held(held)[: max(0, count - (len(active) - len(held)))]
-
-
-def report_held(plane: ControlPlane, machine: MachineState) -> Wait:
-    """Return the notice that says why the machine is held, and how to release it."""
-    message = explain_hold(plane, machine)
-    return Wait(message=message, reason_code=Reason.MACHINE_HELD, subject=machine.instance_id)
 
 
 def _sort_for_removal(context: PoolContext) -> list[MachineState]:
@@ -436,16 +281,16 @@ def _remove_first(
         # A paused machine is no alternative, and the wait for it would hide the failed removal.
         due = [machine for machine in due if not plane.is_paused(machine.instance_id)]
     if chosen := due[:limit]:
-        return _wait_if_unreadable(context, chosen) or _remove(context, chosen, reason)
+        return _wait_if_unreadable(context, chosen) or remove_now(context, chosen, reason)
     # Nothing can be removed now, so report the machine whose retry comes first.
     retries = [(*backoff, machine) for backoff, machine in backoffs if backoff]
     if not retries and (wait := wait_for_uncertain(plane, candidates)) is not None:
         return wait
     retry_at, failure, machine = min(retries, key=lambda retry: retry[0])
-    return _wait_for_retry(context, machine, failure, retry_at, reason)
+    return wait_for_retry(context, machine, failure, retry_at, reason)
 
 
-def _wait_for_retry(
+def wait_for_retry(
     context: PoolContext, machine: MachineState, failure: Attempt, until: datetime, reason: str
 ) -> Wait:
     """Return the wait that says why the machine's removal failed, and when it is tried again."""
@@ -475,7 +320,7 @@ def _wait_if_unreadable(context: PoolContext, machines: Sequence[MachineState]) 
     return Wait(message=describe_failure(prefix, unreadable[read]), reason_code=Reason.WORKLOAD_UNREADABLE)
 
 
-def _remove(
+def remove_now(
     context: PoolContext, machines: Sequence[MachineState], reason: str, desired: int | None = None
 ) -> Act:
     """Return the step that removes the machines. desired: the pool's new size, if the autoscaler chose it."""

@@ -7,7 +7,8 @@ from wdrip import names
 from wdrip.models.api.conditions import Reason
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.observation.cluster import NodePoolState
-from wdrip.models.observation.workload import PoolObservation, VolumeState
+from wdrip.models.observation.pools import PoolObservation
+from wdrip.models.observation.workload import VolumeState
 from wdrip.models.reconcile.attempt import RETENTION
 from wdrip.models.reconcile.decision import Wait
 from wdrip.models.reconcile.local_data import FORGOTTEN, NodeData

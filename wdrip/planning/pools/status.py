@@ -7,7 +7,7 @@ from wdrip.models.api.conditions import Condition, ConditionType, Reason
 from wdrip.models.api.node_pool import NodePoolStatus, PoolPhase
 from wdrip.models.base.refusal import describe_failure
 from wdrip.models.observation.cluster import NodePoolState
-from wdrip.models.observation.workload import PoolObservation, ScalingDecision
+from wdrip.models.observation.pools import PoolObservation, ScalingDecision
 from wdrip.models.reconcile.attempt import Attempt, Outcome
 from wdrip.models.reconcile.decision import Act, Decision, Settled, Wait
 from wdrip.models.reconcile.step_kind import StepKind

@@ -10,9 +10,9 @@ from wdrip.planning.gates.machine_guards import guard_step
 from wdrip.planning.pools import grow, shrink
 from wdrip.planning.pools.backoff import find_failed_removals, find_launch_failures
 from wdrip.planning.pools.context import PoolContext
+from wdrip.planning.pools.held import report_held
 from wdrip.planning.pools.machines import find_replacements
 from wdrip.planning.pools.outdated import is_failed_removal
-from wdrip.planning.pools.shrink import report_held
 from wdrip.planning.pools.spec import zones_for
 
 

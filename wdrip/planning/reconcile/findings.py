@@ -6,7 +6,7 @@ from enum import IntEnum, auto
 from functools import cached_property
 
 from wdrip.models.api.conditions import Reason
-from wdrip.models.observation.workload import ScalingDecision
+from wdrip.models.observation.pools import ScalingDecision
 from wdrip.models.reconcile.decision import Act, Decision, QuorumLost, Settled, Wait, first_of
 from wdrip.models.reconcile.problem import Problem
 from wdrip.planning.change.sequencer import precedes_healing

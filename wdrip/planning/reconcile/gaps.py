@@ -21,7 +21,8 @@ from wdrip.models.observation.cluster import (
     NodeState,
     Observed,
 )
-from wdrip.models.observation.workload import NodeCapacity, PoolObservation, ScalingDecision
+from wdrip.models.observation.pools import PoolObservation, ScalingDecision
+from wdrip.models.observation.workload import NodeCapacity
 from wdrip.models.reconcile.attempt import Outcome, pool_group
 from wdrip.models.reconcile.decision import Decision, Settled, Wait, first_of
 from wdrip.models.reconcile.shortfall import IMPAIRED_NODES

@@ -4,7 +4,8 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 
-from wdrip.models.observation.workload import NodeCapacity, PodState, UnreadyWorkload, Workload
+from wdrip.models.observation.pools import UnreadyWorkload
+from wdrip.models.observation.workload import NodeCapacity, PodState, Workload
 from wdrip.planning.workloads.removal import (
     RemovalCost,
     assess_removal,

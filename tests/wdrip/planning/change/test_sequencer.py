@@ -16,8 +16,8 @@ from wdrip.models.reconcile.cause import Cause
 from wdrip.models.reconcile.decision import Settled, Wait
 from wdrip.models.reconcile.pause import Pause
 from wdrip.models.reconcile.step_kind import StepKind
-from wdrip.planning.change.sequencer import change_conditions
 from wdrip.planning.facts.symptoms import refresh_memory
+from wdrip.planning.masters.status import change_conditions
 from wdrip.planning.reconcile.decide import decide
 
 REFUSAL = 'admission webhook "policy.example.com" denied the request: not here'

@@ -14,14 +14,14 @@ from tests.world.planners import plan_pool, plan_pools
 from wdrip.models.api.resources import MASTER_SET_CRD, NODE_POOL_CRD
 from wdrip.models.api.stored_objects import StoredObject, StoredObjects
 from wdrip.models.observation.cluster import ClusterObservation, CrdState, NodePoolState
-from wdrip.models.observation.workload import PoolObservation
+from wdrip.models.observation.pools import PoolObservation
 from wdrip.models.reconcile.decision import Act, Decision, Settled, Wait
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.symptoms import refresh_memory
 from wdrip.planning.gates.crds import plan_crds
-from wdrip.planning.pools.shrink import confirm_removals
+from wdrip.planning.pools.recheck import confirm_removals
 
 MASTERS_CRD, POOLS_CRD = DEFINED
 POOLS_TERMINATING = POOLS_CRD.model_copy(update={"terminating": True})

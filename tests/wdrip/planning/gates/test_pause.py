@@ -11,7 +11,7 @@ from wdrip.models.reconcile.pause import Pause
 from wdrip.planning.facts.symptoms import refresh_memory
 from wdrip.planning.gates.pause import pause_blockers, record_pauses
 from wdrip.planning.masters.status import masters_status
-from wdrip.planning.pools.shrink import confirm_removals
+from wdrip.planning.pools.recheck import confirm_removals
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ from tests.world.planned import PlannedCluster
 from tests.world.planners import plan_masters, plan_pool
 from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.cluster import Discovery
-from wdrip.models.observation.workload import PoolObservation
+from wdrip.models.observation.pools import PoolObservation
 from wdrip.models.reconcile.attempt import Outcome
 from wdrip.models.reconcile.decision import Act, Settled
 from wdrip.models.reconcile.members import Health

@@ -9,7 +9,7 @@ from tests.wdrip.planning.pools.observations import ZONES, a_pool, attempt, mach
 from tests.world.planes import plane
 from tests.world.planners import heal_workers, plan_pool
 from wdrip.models.api.conditions import Reason
-from wdrip.models.observation.workload import NodeLoad, PoolObservation
+from wdrip.models.observation.pools import NodeLoad, PoolObservation
 from wdrip.models.reconcile.attempt import Outcome
 from wdrip.models.reconcile.decision import Act, Settled
 from wdrip.models.reconcile.local_data import NodeData

@@ -11,7 +11,7 @@ from wdrip.errors import InvalidInput
 from wdrip.models.api.conditions import Reason
 from wdrip.models.api.node_pool import NodePoolSpec
 from wdrip.models.cluster.digests import pool_digest
-from wdrip.models.observation.workload import PoolObservation
+from wdrip.models.observation.pools import PoolObservation
 from wdrip.models.reconcile.decision import Wait
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.pools.spec import find_spec_problems, find_tag_count_problems

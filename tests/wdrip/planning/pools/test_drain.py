@@ -10,7 +10,8 @@ from hypothesis import strategies as st
 from tests.wdrip.planning.pods_and_nodes import NOW, ago, budget, pod
 from wdrip.models.api.node_pool import DrainPolicy
 from wdrip.models.base.refusal import find_refusal
-from wdrip.models.observation.workload import BudgetState, NodeLoad, PodState, Toleration
+from wdrip.models.observation.pools import NodeLoad
+from wdrip.models.observation.workload import BudgetState, PodState, Toleration
 from wdrip.planning.masters.rollout import describe_blocked
 from wdrip.planning.pools.drain import (
     MAX_EVICTIONS,

@@ -19,7 +19,7 @@ from tests.wdrip.planning.pools.observations import (
     removed,
     seen,
 )
-from tests.world.planes import marked
+from tests.world.planes import list_joined, marked
 from tests.world.planners import heal_workers, plan_pool
 from wdrip.errors import InvalidInput
 from wdrip.models.api.conditions import Reason
@@ -27,7 +27,8 @@ from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.cluster.digests import DesiredSpecs, tag_with_new_disk, worker_tag
 from wdrip.models.config.node_setup import NodeSetup
 from wdrip.models.observation.cluster import Observed
-from wdrip.models.observation.workload import NodeTaint, PoolObservation
+from wdrip.models.observation.pools import PoolObservation
+from wdrip.models.observation.workload import NodeTaint
 from wdrip.models.reconcile.attempt import Outcome
 from wdrip.models.reconcile.cause import Cause
 from wdrip.models.reconcile.decision import Settled
@@ -44,8 +45,8 @@ from wdrip.planning.gates.machine_guards import plan_tags
 from wdrip.planning.healing.holds import record_held
 from wdrip.planning.pools.autoscaler.plan import plan_autoscaling
 from wdrip.planning.pools.autoscaler.template import GPU
+from wdrip.planning.pools.held import list_held
 from wdrip.planning.pools.machines import classify_machines
-from wdrip.planning.pools.shrink import list_held
 from wdrip.planning.recovery.settings import merge_settings
 
 NAMED = {"nodeSetup.named.gpu.revision": "r1", "nodeSetup.named.db.revision": "r2"}

@@ -29,7 +29,7 @@ from wdrip.models.observation.cluster import (
     NodePoolState,
     NodeState,
 )
-from wdrip.models.observation.workload import NodeLoad, PoolObservation, ScalingDecision
+from wdrip.models.observation.pools import NodeLoad, PoolObservation, ScalingDecision
 from wdrip.models.reconcile.attempt import Attempt, Outcome
 from wdrip.models.reconcile.decision import Act, Decision, Settled, Wait
 from wdrip.models.reconcile.machine import KnownMachine
@@ -39,7 +39,8 @@ from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.pools.backoff import why_unavailable, why_zonal_launch_failed, why_zone_is_unavailable
 from wdrip.planning.pools.grow import MAX_LAUNCHES
 from wdrip.planning.pools.machines import classify_machines
-from wdrip.planning.pools.shrink import MAX_REMOVALS, confirm_removals
+from wdrip.planning.pools.recheck import confirm_removals
+from wdrip.planning.pools.shrink import MAX_REMOVALS
 
 
 def plan(

@@ -8,9 +8,10 @@ from tests.wdrip.planning.pods_and_nodes import NOW, ago, budget, pod
 from tests.wdrip.planning.pools.observations import ZONES, a_pool, attempt, grow_failed, machine, ready, seen
 from tests.world.planes import plane
 from tests.world.planners import plan_pool
-from wdrip.models.api.node_pool import Condition, DrainPolicy, NodePoolStatus, PoolPhase
+from wdrip.models.api.conditions import Condition
+from wdrip.models.api.node_pool import DrainPolicy, NodePoolStatus, PoolPhase
 from wdrip.models.observation.cluster import MachineState, NodePoolState
-from wdrip.models.observation.workload import PoolObservation, ScalingDecision
+from wdrip.models.observation.pools import PoolObservation, ScalingDecision
 from wdrip.models.reconcile.attempt import Attempt, Outcome
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Memory

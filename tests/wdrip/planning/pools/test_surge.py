@@ -7,15 +7,8 @@ from tests.wdrip.planning.pools.observations import ZONES, a_pool, attempt, grow
 from tests.world.planes import config, record
 from tests.world.planners import plan_pool
 from wdrip.models.base.refusal import Refusal, RefuserKind
-from wdrip.models.observation.workload import (
-    HOSTNAME,
-    ZONE,
-    PoolObservation,
-    Requirement,
-    Selector,
-    VolumeState,
-    Workload,
-)
+from wdrip.models.observation.pools import PoolObservation
+from wdrip.models.observation.workload import HOSTNAME, ZONE, Requirement, Selector, VolumeState, Workload
 from wdrip.models.reconcile.attempt import Outcome
 from wdrip.models.reconcile.cause import Cause
 from wdrip.models.reconcile.decision import Act

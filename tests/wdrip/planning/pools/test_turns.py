@@ -10,7 +10,7 @@ from tests.wdrip.planning.pools.observations import ZONES, a_pool, attempt, mach
 from tests.world.planes import plane
 from tests.world.planners import plan_pools
 from wdrip.models.api.node_pool import DrainPolicy
-from wdrip.models.observation.workload import PoolObservation
+from wdrip.models.observation.pools import PoolObservation
 from wdrip.models.reconcile.attempt import Outcome
 from wdrip.models.reconcile.decision import Act, Target
 from wdrip.models.reconcile.memory import Memory

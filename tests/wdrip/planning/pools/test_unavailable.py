@@ -9,7 +9,7 @@ from tests.wdrip.planning.pools.observations import ZONES, a_pool, machine, read
 from tests.world.planes import config, marked, record
 from tests.world.planners import plan_pool
 from wdrip.models.api.conditions import Reason
-from wdrip.models.observation.workload import PoolObservation
+from wdrip.models.observation.pools import PoolObservation
 from wdrip.models.reconcile.attempt import Attempt, Outcome, pool_group
 from wdrip.models.reconcile.decision import Act
 from wdrip.models.reconcile.members import Health

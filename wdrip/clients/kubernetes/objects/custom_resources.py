@@ -9,7 +9,7 @@ from wdrip.models.api.node_pool import NodePoolSpec
 from wdrip.models.api.stored_objects import parse_replicas
 from wdrip.models.change_state.findings import Finding
 from wdrip.models.observation.cluster import CrdState, MasterSetState, NodePoolState
-from wdrip.models.observation.workload import EvictedWorkloads
+from wdrip.models.observation.pools import EvictedWorkloads
 
 
 def master_set_state(master_set: Json) -> MasterSetState:

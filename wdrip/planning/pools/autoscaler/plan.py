@@ -10,15 +10,13 @@ from wdrip.models.api.node_pool import AutoscalingBounds, AutoscalingMemory
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.observation.cluster import ApiRead, MachineState, NodePoolState, Observed
+from wdrip.models.observation.pools import PoolObservation, ScalingDecision, UnplacedPod
 from wdrip.models.observation.workload import (
     INSTANCE_TYPE,
     ZONE,
     BudgetState,
     NodeCapacity,
     PodState,
-    PoolObservation,
-    ScalingDecision,
-    UnplacedPod,
     Workload,
 )
 from wdrip.models.reconcile.attempt import Outcome, pool_group

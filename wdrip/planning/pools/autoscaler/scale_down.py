@@ -8,7 +8,8 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from functools import cached_property
 
-from wdrip.models.observation.workload import BudgetState, NodeCapacity, PodState, ScalingDecision
+from wdrip.models.observation.pools import ScalingDecision
+from wdrip.models.observation.workload import BudgetState, NodeCapacity, PodState
 from wdrip.planning.pools.autoscaler.pool import (
     MAX_MACHINES_PER_DECISION,
     ScaledPool,

@@ -8,7 +8,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime, timedelta
 from itertools import chain, islice, repeat
 
-from wdrip.models.observation.workload import HOSTNAME, NodeCapacity, PodState, ScalingDecision
+from wdrip.models.observation.pools import ScalingDecision
+from wdrip.models.observation.workload import HOSTNAME, NodeCapacity, PodState
 from wdrip.planning.pools.autoscaler.pool import MAX_MACHINES_PER_DECISION, ScaledPool, describe_pods
 from wdrip.planning.pools.autoscaler.template import GPUS_MISSING, lacks_gpus
 from wdrip.planning.workloads.layout import Layout, SimulatedNode

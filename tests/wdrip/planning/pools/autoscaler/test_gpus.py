@@ -6,7 +6,8 @@ import pytest
 
 from tests.wdrip.planning.pods_and_nodes import GIB, NOW, ago, node, pod
 from wdrip.models.api.node_pool import AutoscalingBounds, AutoscalingMemory, NodePoolSpec
-from wdrip.models.observation.workload import NodeCapacity, PodState, ScalingDecision
+from wdrip.models.observation.pools import ScalingDecision
+from wdrip.models.observation.workload import NodeCapacity, PodState
 from wdrip.planning.pools.autoscaler.plan import decide_scaling
 from wdrip.planning.pools.autoscaler.pool import ScaledPool
 from wdrip.planning.pools.autoscaler.template import (

@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 
 from tests.wdrip.planning.pods_and_nodes import GIB, NOW, ago, budget, node, pod
 from wdrip.models.api.node_pool import AutoscalingBounds, AutoscalingMemory, NodePoolSpec
+from wdrip.models.observation.pools import ScalingDecision
 from wdrip.models.observation.workload import (
     ATTACHABLE_VOLUMES_PREFIX,
     HOSTNAME,
@@ -20,7 +21,6 @@ from wdrip.models.observation.workload import (
     PodRule,
     PodState,
     Requirement,
-    ScalingDecision,
     Selector,
     Toleration,
 )

@@ -179,7 +179,8 @@ def _show_verdict(facts: Facts, seen: LastSeen, now: datetime) -> list[str]:
         is_wait = problem.needs_user and problem.reason != Reason.STALLED
         return describe_wait(problem.message, of_step=False) if is_wait else problem.describe()
 
-    return [describe(problem) for problem in facts.memory.problems if problem.is_unhealthy]
+    problems = () if seen.superseded else facts.memory.problems
+    return [describe(problem) for problem in problems if problem.is_unhealthy]
 
 
 def _find_unknown(facts: Facts, now: datetime) -> list[str]:

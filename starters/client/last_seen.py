@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from wdrip import names
 from wdrip.models.base.stored import read_stored
 from wdrip.models.cluster.record import ClusterRecord, Phase
+from wdrip.models.migrations.memory import LAST_FORMAT_WITHOUT_VERDICT
 from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.stored_memory import REWRITE_AFTER, StoredMemory
 
@@ -33,6 +34,8 @@ class LastSeen:
     api_down_since: datetime | None = None
     machines: dict[str, str] = field(default_factory=dict)
     """GONE or STOPPED, by instance ID."""
+    superseded: bool = False
+    """True if the observations are of masters that a recovery has replaced since."""
 
 
 def read_memory(bucket: "Bucket", record: ClusterRecord) -> StoredMemory | None:
@@ -40,7 +43,14 @@ def read_memory(bucket: "Bucket", record: ClusterRecord) -> StoredMemory | None:
     key = names.memory_key(record.name)
     content = bucket.get(key)
     memory = None if content is None else read_stored(StoredMemory, content, key)
-    return memory if memory and memory.cluster_uid == record.uid else None
+    if memory is None or memory.cluster_uid != record.uid:
+        return None
+    if memory.format > LAST_FORMAT_WITHOUT_VERDICT:
+        return memory
+    # The planners are slow to import.
+    from starters.client.missing_verdict import complete_verdict
+
+    return memory.model_copy(update={"memory": complete_verdict(memory, record)})
 
 
 def assess_freshness(
@@ -55,7 +65,7 @@ def assess_freshness(
     masters = {machine.instance_id for machine in record.machines if machine.role == names.ROLE_MASTER}
     if memory.machines and masters and masters.isdisjoint(memory.machines):
         # A recovery has just replaced the masters, and no pass has followed yet.
-        return LastSeen(stale=True, members_stale=True, members_seen=memory.members_read)
+        return LastSeen(stale=True, members_stale=True, members_seen=memory.members_read, superseded=True)
     stale = not observing or record.phase is not Phase.RUNNING or now - at > STALE_AFTER
     api_down_since, machines = _read_symptoms(memory)
     members_unread = _are_members_unread(memory, at, api_down=api_down_since is not None)

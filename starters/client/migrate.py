@@ -245,8 +245,9 @@ class _History:
             outcome=Outcome.DONE,
         )
         memory = self._memory.at(now)
+        kept = set(latest_attempts(memory.attempts, MAX_ATTEMPTS))
         state = ReconcileState(
-            seed=memory.model_copy(update={"attempts": latest_attempts(memory.attempts, MAX_ATTEMPTS)}),
+            seed=memory.forget(lambda attempt: attempt not in kept),
             scale=self._scale,
             operations=self._operations,
         )

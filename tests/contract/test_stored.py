@@ -43,7 +43,7 @@ MARKS = {
     "machines_with_data": "lost_volumes",
     "unseen_since_recovery": "unseen_since_recovery",
     "empty_machines": "empty",
-    "failed_rejoins": "steps.join.failed",
+    "failed_rejoins": "steps.failed_rejoin",
     "registrations": "registered",
     "resumed": "resumed",
 }
@@ -191,6 +191,9 @@ def test_this_code_can_be_recorded_and_writes_every_field_of_the_last_release(tm
         assert not {
             path
             for path in missing
-            if not any(old in path for old in (*MOVED, *(f".{name}." for name in MARKS), *DROPPED, ".unwritten.record."))
+            if not any(
+                old in path
+                for old in (*MOVED, *(f".{name}." for name in MARKS), *DROPPED, ".unwritten.record.")
+            )
         }, written
     assert len((tmp_path / KEY_FILE).read_text()) == len((release / KEY_FILE).read_text())

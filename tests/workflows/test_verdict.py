@@ -1,5 +1,6 @@
 """A problem makes a cluster Unhealthy in kubectl, `wdrip status`, the metrics and the notifications."""
 
+import json
 from dataclasses import replace
 from datetime import timedelta
 
@@ -9,6 +10,7 @@ from activities.metrics.series import OBSERVATIONS
 from activities.reconcile.reconcile import reconcile
 from activities.reconcile.tasks import PassTask
 from starters.client.health import Facts, build_status
+from starters.client.last_seen import read_memory
 from starters.client.status_models import ClusterHealth
 from tests.wdrip.planning.change.clusters import NOW, V36, V37, apply, carry_out, cluster, upgrade
 from tests.wdrip.planning.change.upgrades import BEFORE, NEW_MASTER, OLD_MASTER, OLD_WORKER, member, run_until
@@ -20,12 +22,16 @@ from wdrip import names
 from wdrip.models.api.conditions import ConditionType, Reason
 from wdrip.models.backup.health import BackupHealth
 from wdrip.models.backup.index import BackupIndex
+from wdrip.models.base.event_kind import EventKind
 from wdrip.models.change_state.change import StageKind
 from wdrip.models.observation.addon import AddonHealth
+from wdrip.models.observation.pools import PoolObservation
+from wdrip.models.reconcile.problem import Problem
 from wdrip.planning.change.rollback import plan_rollback
 from wdrip.planning.change.stopped import advise_on_stopped, is_half_done
 from wdrip.planning.masters.status import masters_status
 from wdrip.planning.pools.status import pool_status
+from wdrip.planning.reconcile.verdict import list_problems
 
 GOOD = BackupHealth(ok=True, reason=Reason.BACKUP_RECENT, message="")
 
@@ -124,6 +130,13 @@ def test_a_stopped_change_is_half_done_only_if_a_part_of_it_is_in_effect(edits, 
         assert not is_half_done(completed, has_outdated_masters=False)
 
 
+def test_a_later_setting_does_not_make_a_stopped_change_half_done():
+    stopped = carry_out(cluster(), apply(cluster(), {"iaas.image": "another.vhd"}), StageKind.BACK_UP)
+    policy = stopped.config.backup.model_copy(update={"keep_daily": 3})
+    record = stopped.model_copy(update={"config": stopped.config.model_copy(update={"backup": policy})})
+    assert not is_half_done(record, has_outdated_masters=False)
+
+
 def test_both_ways_out_of_a_half_done_upgrade_end_that_state():
     stopped = carry_out(BEFORE, apply(BEFORE, {"kubernetes.version": "1.37.3"}), StageKind.UPDATE_ADDONS)
     completed = carry_out(stopped, upgrade(stopped, "1.37.3"))
@@ -154,7 +167,7 @@ def test_nodes_without_the_users_network_are_not_ready_and_are_not_healed(views,
 
     written = views.world.statuses[-1]
     (pool,) = (pool for pool in written.observed.observation.node_pools if pool.name == "blue")
-    status = pool_status(written.plane, pool, written.plan.for_pool("blue"), written.observed.pools["blue"])
+    status = pool_status(written.plane, pool, written.plan.for_pool("blue"), PoolObservation())
     assert (status.ready_replicas, status.conditions[0].status) == (1, "False")
     assert (views.metrics[names.METRIC_POOL_READY], written.plan.chosen.kind) == (1, "settled")
 
@@ -163,3 +176,39 @@ def test_what_the_command_cannot_read_is_not_healthy(views):
     facts = replace(views.facts(), unreadable=["backups cannot be read: damaged"])
     status = build_status(facts, None, "test", facts.observed_at)
     assert (status.health, status.reasons) == (ClusterHealth.UNHEALTHY, facts.unreadable)
+
+
+def test_the_outage_that_a_recovery_has_ended_is_not_shown(views):
+    views.look(addons=AddonHealth(ok=False, reason=Reason.ADDONS_NOT_READY, message="it crashes"))
+    facts = views.facts()
+    machines = [
+        one.model_copy(update={"instance_id": f"{one.instance_id}2"}) for one in facts.record.machines
+    ]
+    recovered = replace(facts, record=facts.record.model_copy(update={"machines": machines}))
+    assert "it crashes" in build_status(facts, None, "test", facts.observed_at).reasons
+    assert "it crashes" not in build_status(recovered, None, "test", facts.observed_at).reasons
+
+
+@pytest.mark.parametrize(
+    ("kind", "reason", "lasts"),
+    [
+        (EventKind.UNHEALTHY, Reason.JOIN_FAILED, True),
+        (EventKind.UNHEALTHY, Reason.MASTER_OVERLOADED, False),
+        (EventKind.UNHEALTHY, Reason.POD_NETWORK_BLOCKED, False),
+        (EventKind.UNHEALTHY, Reason.NODE_PAUSED, False),
+        (EventKind.CIRCUIT_BREAKER, Reason.CIRCUIT_BREAKER, False),
+    ],
+)
+def test_a_wait_whose_end_is_observed_ends_during_a_long_step(views, kind, reason, lasts):
+    written, wait = views.world.statuses[-1], Problem(kind=kind, reason=reason, message="the cause")
+    memory = written.plane.memory.model_copy(update={"problems": (wait,)})
+    problems = list_problems(replace(written.plane, memory=memory), written.plan, GOOD, during_step=True)
+    assert (wait in problems) is lasts
+
+
+def test_a_memory_without_a_verdict_shows_a_nearly_full_etcd(views):
+    record, stored = views.world.index["k8s"], views.world.memories["k8s"].model_dump(mode="json")
+    del stored["format"], stored["memory"]["problems"]
+    stored["memory"]["last_members"][0] |= {"db_size": 2**31, "db_in_use": 2**31, "db_limit": 2**31}
+    memory = read_memory({names.memory_key("k8s"): json.dumps(stored).encode()}, record).memory
+    assert [problem.reason for problem in memory.problems] == [Reason.NEARLY_FULL]

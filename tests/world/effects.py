@@ -28,6 +28,18 @@ Failures = dict[tuple[str, str], str]
 """Subject and group of each attempt to why it failed; empty when it did not."""
 
 
+class _Failure(str):
+    """The text of an error, with the error, whose type the attempt's cause needs."""
+
+    error: Exception
+
+    @classmethod
+    def of(cls, error: Exception) -> str:
+        failure = cls(error)
+        failure.error = error
+        return failure
+
+
 def attempts_of(act: Act, failures: Failures, started: datetime, finished: datetime) -> tuple[Attempt, ...]:
     """Return the attempts that record a step that ended."""
     target = act.target
@@ -42,7 +54,7 @@ def attempts_of(act: Act, failures: Failures, started: datetime, finished: datet
             finished=finished,
             outcome=Outcome.FAILED if failure else Outcome.DONE,
             detail=failure,
-            cause=Cause.from_error(failure) if failure else Cause(),
+            cause=Cause.from_error(getattr(failure, "error", failure)) if failure else Cause(),
             rollout=any(launch.rollout for launch in target.launches),
             vacated=is_rollout_removal and not failure and not replacements.get(subject),
         )
@@ -119,7 +131,7 @@ class Effects:
         except PermanentError as error:
             if isinstance(error, Impossible):
                 self.impossible.append(str(error))
-            return str(error)
+            return _Failure.of(error)
         return ""
 
     @property

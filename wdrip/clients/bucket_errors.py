@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from typing import Any
 
 from wdrip.clients.errors import POLICY_REMEDY, ForbiddenError
-from wdrip.errors import InvalidInput, WdripError
+from wdrip.errors import Denial, InvalidInput, WdripError
 
 CHOOSE_ANOTHER_NAME = "choose another name: bucket names are unique across all accounts"
 
@@ -23,6 +23,8 @@ _DENIED_BY = {
 class BucketDeniedError(ForbiddenError):
     """An OSS AccessDenied error, with the configuration key that the user should check."""
 
+    denial = Denial.PERMISSION
+
     def __init__(self, action: str, field: str, problem: str, remedy: str) -> None:
         self.field, self.problem, self.remedy = field, problem, remedy
         # UnusableBucketError is also an InvalidInput, whose message starts with the field.
@@ -31,7 +33,7 @@ class BucketDeniedError(ForbiddenError):
 
     def refusal(self) -> InvalidInput:
         """Convert to InvalidInput for callers that check the configuration."""
-        return InvalidInput(self.field, self.problem, self.remedy)
+        return InvalidInput(self.field, self.problem, self.remedy).denied(self.denial)
 
 
 class UnusableBucketError(BucketDeniedError, InvalidInput):

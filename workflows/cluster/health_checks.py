@@ -41,21 +41,29 @@ async def run_due_checks(cluster: ManagedCluster) -> bool:
     return summarize() != before
 
 
-async def check_backups_during_change(cluster: ManagedCluster) -> None:
-    """Check the backups between the steps of a change, during which the loop may not be idle for hours."""
-    if cluster.record.stage_kind is None or cluster.state.record_unsaved or not _is_backup_check_due(cluster):
-        return
-    await _check_backups(cluster)
+async def check_between_steps(cluster: ManagedCluster) -> None:
+    """Run the checks that cannot wait until the loop is idle, which may take hours."""
+    if cluster.record.stage_kind is not None and not cluster.state.record_unsaved:
+        await _check_backups(cluster)
+    # The unfinished stages of a recovery are retried only while the loop is idle.
+    if cluster.state.reconcile.unfinished is None:
+        await _check_addons(cluster)
 
 
 async def check_backups_until(cluster: ManagedCluster, has_ended: Callable[[], bool]) -> bool:
     """Check the backups during a step, which may last a day. Return True as soon as their health changes."""
     state, started = cluster.state.reconcile, workflow.now()
+
+    def has_news() -> bool:
+        # A new backup resets `backups_seen`.
+        return has_ended() or state.backups_seen != seen
+
     while True:
-        due = (state.backups_seen or started) + _HEALTHY_INTERVAL
+        seen = state.backups_seen
+        due = (seen or started) + _find_backup_interval(cluster)
         with suppress(TimeoutError):
             timeout = max(due - workflow.now(), _UNHEALTHY_INTERVAL)
-            await workflow.wait_condition(has_ended, timeout=timeout, timeout_summary="Check the backups")
+            await workflow.wait_condition(has_news, timeout=timeout, timeout_summary="Check the backups")
         if has_ended():
             return False
         before = state.backups and state.backups.problems
@@ -72,10 +80,16 @@ def on_new_backup(cluster: ManagedCluster) -> None:
         cluster.wakeup.wake()
 
 
+def _find_backup_interval(cluster: ManagedCluster) -> timedelta:
+    backups = cluster.state.reconcile.backups
+    return _HEALTHY_INTERVAL if backups and backups.ok else _UNHEALTHY_INTERVAL
+
+
 def _is_backup_check_due(cluster: ManagedCluster) -> bool:
     state = cluster.state.reconcile
-    interval = _HEALTHY_INTERVAL if state.backups and state.backups.ok else _UNHEALTHY_INTERVAL
-    return not state.backups or not state.backups_seen or workflow.now() >= state.backups_seen + interval
+    if not state.backups or not state.backups_seen:
+        return True
+    return workflow.now() >= state.backups_seen + _find_backup_interval(cluster)
 
 
 async def _check_backups(cluster: ManagedCluster) -> None:

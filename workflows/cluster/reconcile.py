@@ -87,7 +87,7 @@ class Reconciler:
         # Write a requested scale only after a recovery's sizes, which would otherwise overwrite it.
         if not sizes_failure:
             await self._write_requested_replicas()
-        await health_checks.check_backups_during_change(cluster)
+        await health_checks.check_between_steps(cluster)
         changes.ensure_rehearsal(cluster)
 
         change_before, reclaims_before = cluster.record.change, self.reclaims.begun

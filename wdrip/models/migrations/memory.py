@@ -7,12 +7,15 @@ from typing import Any
 
 from pydantic import AwareDatetime, TypeAdapter
 
+from wdrip.errors import Denial
 from wdrip.models.api.conditions import Reason
 from wdrip.models.base.event_kind import EventKind
 from wdrip.models.reconcile.attempt import Attempt
 from wdrip.models.reconcile.cause import Cause
-from wdrip.models.reconcile.machine import NEVER, KnownMachine, MachinePhase, StepEnd, Steps
+from wdrip.models.reconcile.machine import NEVER, KnownMachine, MachinePhase, Steps
 from wdrip.models.reconcile.members import Health
+
+LAST_FORMAT_WITHOUT_VERDICT = 6
 
 _CLAIMS, _IDS = TypeAdapter(dict[str, list[str]]), TypeAdapter(list[str])
 _MAP, _OBJECTS = TypeAdapter(dict[str, Any]), TypeAdapter(list[dict[str, Any]])
@@ -26,16 +29,22 @@ _LISTS: dict[str, dict[str, object]] = {
     "lost_volumes": {"lost_volumes": True},
     "unseen_since_recovery": {"unseen_since_recovery": True},
     "empty_machines": {"empty": True},
-    "failed_rejoins": {"steps": Steps(join=StepEnd(started=NEVER, finished=NEVER, failed=True), last=NEVER)},
+    "failed_rejoins": {"steps": Steps(failed_rejoin=True)},
 }
 """What each list of instance ids said about its machines."""
+_DENIALS = {
+    Denial.CREDENTIALS: re.compile(r"accessKeyId: the cloud does not accept|accessKeySecret: does not match"),
+    Denial.PERMISSION: re.compile(r"the credentials lack|grant the access key's user the permission"),
+    Denial.ACCOUNT: re.compile(r"Account\.Arrearage|DiskInArrears|NotEnoughBalance|InsufficientBalance"),
+}
 _UNELECTED = re.compile(r"(\S+) does not use its leader lease")
 
 
 def migrate_stored_memory(stored: Any) -> Any:
     """Migrate the document in the bucket, which had no format until 0.6.0."""
-    if isinstance(stored, dict) and "format" not in stored:
-        return {**stored, "memory": migrate_memory(stored.get("memory"))}
+    memory = stored.get("memory") if isinstance(stored, dict) else None
+    if isinstance(memory, dict) and ("format" not in stored or "joined" in memory):
+        return {**stored, "memory": migrate_memory(memory), "format": LAST_FORMAT_WITHOUT_VERDICT}
     return stored
 
 
@@ -66,7 +75,7 @@ def _move_lists_into_records(memory: dict[str, Any]) -> None:
     machines = _MACHINES.validate_python(memory.get("machines", {}))
 
     def write(instance_id: str, **fields: object) -> None:
-        known = machines.get(instance_id, KnownMachine.from_attempts(()))
+        known = machines.get(instance_id, KnownMachine())
         machines[instance_id] = KnownMachine.model_validate(dict(known) | fields)
 
     for name, fields in _LISTS.items():
@@ -99,9 +108,12 @@ def _list_problems(memory: dict[str, Any]) -> Iterator[dict[str, Any]]:
         if member.get("health") == Health.UNHEALTHY:
             message = f"etcd member {member.get('name') or member.get('id')} is not healthy"
             yield unhealthy | {"reason": Reason.MASTER_UNHEALTHY, "message": message}
+    shortfalls = _MAP.validate_python(memory.get("shortfalls", {}))
     for action in _OBJECTS.validate_python(memory.get("actions_needed", ())):
+        subject, is_stall = str(action.get("subject", "")), action.get("reason") == Reason.STALLED
+        remedy = _MAP.validate_python(shortfalls.get(subject, {})).get("remedy", "") if is_stall else ""
         # Those with a subject have a notification of their own.
-        yield unhealthy | action | {"urgent": bool(action.get("subject"))}
+        yield unhealthy | action | {"urgent": bool(subject), "detail": remedy}
     for obstacle in _OBJECTS.validate_python(memory.get("obstacles", ())):
         yield (unhealthy if obstacle.get("serious") else {}) | obstacle
 
@@ -114,6 +126,7 @@ def _with_cause(attempt: Any) -> Any:
     """Until 0.4.0, only an attempt's `detail` said why it failed."""
     match attempt:
         case {"detail": str(detail)} if detail and "cause" not in attempt:
-            cause = Cause.from_error(detail).model_dump() | {"unelected": _UNELECTED.findall(detail)}
-            return {**attempt, "cause": cause}
+            denial = next((kind.value for kind, wording in _DENIALS.items() if wording.search(detail)), "")
+            cause = {"unelected": _UNELECTED.findall(detail), "denial": denial}
+            return {**attempt, "cause": Cause.from_error(detail).model_dump() | cause}
     return attempt

@@ -12,7 +12,6 @@ from typing import Self
 
 from pydantic import AwareDatetime
 
-from wdrip import names
 from wdrip.models.base.workflow_state import Compact
 from wdrip.models.reconcile.attempt import MASTERS, Attempt, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
@@ -100,6 +99,8 @@ class Steps(Compact):
     """The launch that a webhook or policy refused, for as long as that explains the later failures."""
     join: StepEnd | None = None
     """The last join of the control plane, or a worker node's last join with a new system disk."""
+    failed_rejoin: bool = False
+    """True if a worker node's last such join has failed, however long ago."""
     new_disk: StepEnd | None = None
     """The replacement of its system disk, until it has tried to join with that."""
     etcd: EtcdStage | None = None
@@ -119,6 +120,10 @@ class Steps(Compact):
         steps = self._after_install(attempt, end) or self._after_other(attempt, failed=end.failed)
         return steps.model_copy(update={"last": end.finished}) if steps else self
 
+    def restarted(self, attempts: Iterable[Attempt] = ()) -> "Steps":
+        """Return the state after only these steps. A failed rejoin stays, because it protects data disks."""
+        return reduce(Steps.after, attempts, Steps(failed_rejoin=self.failed_rejoin))
+
     def _after_install(self, attempt: Attempt, end: StepEnd) -> Self | None:
         match attempt.step:
             case StepKind.GROW_POOLS:
@@ -127,7 +132,8 @@ class Steps(Compact):
                 refusal, replaces = attempt if end.refused else earlier, attempt.replaces or self.replaces
                 return self.model_copy(update={"launch": end, "replaces": replaces, "refusal": refusal})
             case StepKind.JOIN_WORKER | StepKind.JOIN_CONTROL_PLANE:
-                return self.model_copy(update={"join": end, "new_disk": None})
+                has_failed = end.failed and attempt.step is StepKind.JOIN_WORKER
+                return self.model_copy(update={"join": end, "new_disk": None, "failed_rejoin": has_failed})
             case StepKind.REPLACE_SYSTEM_DISK:
                 stage = EtcdStage.OLD_DISK if end.failed else EtcdStage.OUTSIDE
                 return self.model_copy(update={"new_disk": end, "etcd": stage})
@@ -167,8 +173,8 @@ class KnownMachine(Compact):
     node_pool: str = ""
     zone_id: str = ""
     private_ip: str = ""
-    created: AwareDatetime
-    seen: AwareDatetime
+    created: AwareDatetime = NEVER
+    seen: AwareDatetime = NEVER
     """The last observation in which it existed."""
     data_disks: int = 0
     spec: str = ""
@@ -210,7 +216,7 @@ class KnownMachine(Compact):
     @classmethod
     def from_attempts(cls, attempts: Iterable[Attempt]) -> Self:
         """Begin the record of a machine that no pass has observed, with the steps that have launched it."""
-        return cls(created=NEVER, seen=NEVER, steps=reduce(Steps.after, attempts, Steps()))
+        return cls(steps=Steps().restarted(attempts))
 
     @property
     def is_paused(self) -> bool:
@@ -220,7 +226,7 @@ class KnownMachine(Compact):
     @property
     def has_failed_rejoin(self) -> bool:
         """True if it is a worker node with data disks, and has failed to join with a new system disk."""
-        return self.steps.has_failed_join and self.data_disks > 0 and self.role != names.ROLE_MASTER
+        return self.steps.failed_rejoin and self.data_disks > 0
 
     def in_phase(self, phase: MachinePhase, at: datetime) -> Self:
         return self if phase is self.phase else self.model_copy(update={"phase": phase, "since": at})

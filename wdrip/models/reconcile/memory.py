@@ -179,6 +179,21 @@ class Memory(WorkflowState):
             )
         return memory
 
+    def forget(self, is_obsolete: Callable[[Attempt], bool]) -> "Memory":
+        """Return the memory as if these attempts had not been made, in the log and in the records."""
+        subjects = {attempt.subject for attempt in self.attempts if is_obsolete(attempt)}
+        if not subjects:
+            return self
+        attempts = tuple(attempt for attempt in self.attempts if not is_obsolete(attempt))
+        machines = {
+            id_: known.model_copy(
+                update={"steps": known.steps.restarted(one for one in attempts if one.subject == id_)}
+            )
+            for id_, known in self.machines.items()
+            if id_ in subjects
+        }
+        return self.model_copy(update={"attempts": attempts}).with_machines(machines)
+
     def record_new(self, attempts: Iterable[Attempt]) -> "Memory":
         """Return the memory with these attempts added, skipping duplicates."""
         memory, known = self, set(self.attempts)

@@ -13,7 +13,8 @@ def is_half_done(record: ClusterRecord, *, has_outdated_masters: bool) -> bool:
     if has_outdated_masters or has_pending_worker_upgrade(record) or record.has_unsettled_proxy:
         return True
     # A change without a template only completes an earlier one.
-    is_in_effect = record.template != change.origin or not any(stage.template for stage in change.stages)
+    only_completes = not any(stage.template for stage in change.stages)
+    is_in_effect = only_completes or record.template != record.with_template(change.origin).template
     return is_in_effect and (has_pending_rollout(record) or bool(list_pending_stages(record)))
 
 

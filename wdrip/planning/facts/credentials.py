@@ -24,8 +24,6 @@ def forget_denied_attempts(memory: Memory, credentials: str, at: datetime) -> Me
             return changed is not None and attempt.started < min(changed, at)
         return denial == Denial.CREDENTIALS
 
-    attempts = tuple(attempt for attempt in memory.attempts if not is_obsolete(attempt))
-    if attempts == memory.attempts and credentials == memory.credentials:
-        return memory
-    update = {"attempts": attempts, "credentials": credentials, "credentials_changed": changed}
-    return memory.model_copy(update=update)
+    if credentials != memory.credentials:
+        memory = memory.model_copy(update={"credentials": credentials, "credentials_changed": changed})
+    return memory.forget(is_obsolete)

@@ -21,8 +21,6 @@ from wdrip.planning.facts.topology import (
 JOIN_DEADLINE = timedelta(minutes=10)
 """From the start of a machine to its Ready Node; 90 s is usual. Cluster API allows a node the same time."""
 
-MAX_CLOCK_SKEW = timedelta(minutes=1)
-"""A stored time that is further in the future than this came from a wrong clock."""
 
 JUST_DELETED = timedelta(minutes=2)
 """How long the Node of a machine that wdrip has deleted may still appear alive."""
@@ -49,7 +47,7 @@ def retain_workers(memory: Memory) -> Memory:
     workers = {
         instance: known.model_copy(
             update={
-                "steps": Steps(join=known.steps.join) if known.has_failed_rejoin else Steps(),
+                "steps": known.steps.restarted(),
                 "registered": None,
                 "lost_node": known.joined,
                 "paused": False,
@@ -180,17 +178,13 @@ class _Update:
         steps = before.steps
         if (last := steps.last) is None:
             return steps
-        if last > self._at + MAX_CLOCK_SKEW:
-            # A wrong clock must not prolong the grace period of a join.
-            join = steps.join and steps.join.model_copy(update={"finished": self._at})
-            return steps.model_copy(update={"join": join, "last": self._at})
         renewed = node.lease_renewed if node is not None and node.is_ready else None
         if steps.removed and renewed and min(renewed, self._at) > steps.removed + JUST_DELETED:
             # The removal was abandoned, for example because a user raised the pool's size during the drain.
             steps = steps.model_copy(update={"removed": None})
         works = node is not None and node.is_ready and not (steps.cordoned and node.unschedulable)
-        is_over = works and last < self._at - GROWTH_RETENTION and not before.has_failed_rejoin
-        return Steps() if is_over else steps
+        is_over = works and last < self._at - GROWTH_RETENTION
+        return steps.restarted() if is_over else steps
 
     def _if_recent(self, moment: datetime | None) -> datetime | None:
         return moment if moment and self._at - RECENT < moment <= self._at else None
@@ -207,7 +201,4 @@ def forget_locked_attempts(memory: Memory, machines: Mapping[str, KnownMachine])
         has_failed = attempt.outcome is Outcome.FAILED and attempt.step in _PREVENTED_BY_LOCKS
         return has_failed and unlocked is not None and attempt.started < unlocked
 
-    attempts = tuple(attempt for attempt in memory.attempts if not is_obsolete(attempt))
-    return (
-        memory if len(attempts) == len(memory.attempts) else memory.model_copy(update={"attempts": attempts})
-    )
+    return memory.forget(is_obsolete)

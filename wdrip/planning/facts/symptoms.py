@@ -3,7 +3,7 @@
 The values of the symptom constants are stored in the bucket, so they must not change.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sized
 from datetime import datetime, timedelta
 from hashlib import sha256
 from types import MappingProxyType
@@ -18,11 +18,7 @@ from wdrip.models.reconcile.memory import CertificateEnd, Memory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.etcd.consistency import last_comparison, update_comparisons
 from wdrip.planning.facts import leases
-from wdrip.planning.facts.known_machines import (
-    MAX_CLOCK_SKEW,
-    forget_locked_attempts,
-    update_machines,
-)
+from wdrip.planning.facts.known_machines import forget_locked_attempts, update_machines
 from wdrip.planning.facts.local_data import update_local_data
 from wdrip.planning.facts.network_check import update_network_check
 from wdrip.planning.facts.overload import update_loads
@@ -57,6 +53,10 @@ JOINS_DAMAGED = "joins-damaged"
 """Objects that `kubeadm join` needs are damaged. The symptom makes the next observation check them again."""
 
 
+_MAX_CLOCK_SKEW = timedelta(minutes=1)
+"""A stored time that is further in the future than this came from a wrong clock."""
+
+
 def symptom(kind: str, subject: str = "") -> str:
     """Return the key of a symptom in `Memory.first_seen`."""
     return f"{kind}/{subject}"
@@ -84,7 +84,8 @@ def refresh_memory(
     """
     memory = _record_starts(_drop_future_entries(memory, observation.at), observation)
     machines = update_machines(memory, observation, setup_time)
-    memory = forget_locked_attempts(memory, machines)
+    if (unlocked := forget_locked_attempts(memory, machines)) is not memory:
+        memory, machines = unlocked, update_machines(unlocked, observation, setup_time)
     first_seen = _update_first_seen(memory, observation, machines)
     differing_ids, compared_at, comparison_failed = _update_last_comparison(memory, observation)
     return memory.at(observation.at).model_copy(
@@ -224,9 +225,9 @@ def _is_one_cluster(observation: ClusterObservation) -> bool:
 
 def _drop_future_entries(memory: Memory, at: datetime) -> Memory:
     """Drop the entries that are dated in the future, as happens when the clock is set back."""
-    latest = at + MAX_CLOCK_SKEW
-    changes = {
-        "attempts": tuple(attempt for attempt in memory.attempts if attempt.finished <= latest),
+    latest = at + _MAX_CLOCK_SKEW
+    memory = memory.forget(lambda attempt: attempt.finished > latest)
+    changes: dict[str, Sized] = {
         "first_seen": {key: since for key, since in memory.first_seen.items() if since <= latest},
         "certificates": {
             key: certificate for key, certificate in memory.certificates.items() if certificate.read <= latest

@@ -64,7 +64,8 @@ _MASTER_SYMPTOMS = {
 
 _BREAKERS = (Reason.CIRCUIT_BREAKER, Reason.THROTTLED)
 _ABOUT_ONE_MACHINE = (Reason.MACHINE_HELD, Reason.LOCAL_VOLUME_LOST)
-_NOTIFIED_APART = (*_ABOUT_ONE_MACHINE, Reason.MASTER_OVERLOADED, Reason.POD_NETWORK_BLOCKED)
+_OBSERVED = (Reason.MASTER_OVERLOADED, Reason.POD_NETWORK_BLOCKED)
+_NOTIFIED_APART = (*_ABOUT_ONE_MACHINE, *_OBSERVED)
 
 
 def list_problems(
@@ -80,11 +81,11 @@ def list_problems(
 
     plane: its memory still has the last verdict, which stands for what this pass could not check.
     backups, addons: see `PassTask`.
-    during_step: the planners see unfinished work, so the waits of the last pass stay as they were.
+    during_step: the planners see unfinished work, so they cannot add a wait.
     """
     before = plane.memory.problems
     if during_step:
-        waits = [one for one in before if _is_wait(one)]
+        waits = _update_waits(plane, plan)
     else:
         waits = [*_list_actions_needed(plane, plan), *_find_circuit_breaker(plan)]
     problems = (
@@ -107,9 +108,25 @@ def _unhealthy(reason: str, message: str, subject: str = "", *, urgent: bool = F
     return Problem(kind=EventKind.UNHEALTHY, reason=reason, message=message, subject=subject, urgent=urgent)
 
 
-def _is_wait(problem: Problem) -> bool:
-    return problem.kind is EventKind.CIRCUIT_BREAKER or (
-        problem.needs_user and problem.reason != Reason.STALLED
+def _update_waits(plane: ControlPlane, plan: Plan) -> list[Problem]:
+    """Return the waits of the last pass that may still hold, and those that need no planner."""
+    ended = {*_OBSERVED, Reason.STALLED}
+    if plan.complete and not _find_circuit_breaker(plan):
+        ended |= {*_BREAKERS}
+    if not any(machine.is_paused for machine in plane.memory.machines.values()):
+        ended.add(Reason.NODE_PAUSED)
+    waits = (one for one in plane.memory.problems if one.needs_user or one.kind is EventKind.CIRCUIT_BREAKER)
+    observed = sorted(set(map(_as_problem, _list_observed_waits(plane))), key=_rank)
+    return [*(wait for wait in waits if wait.reason not in ended), *observed[:MAX_ACTIONS]]
+
+
+def _list_observed_waits(plane: ControlPlane) -> list[Wait]:
+    return [*report_overloads(plane), *report_blocked_network(plane.memory.network_check)]
+
+
+def _as_problem(wait: Wait) -> Problem:
+    return _unhealthy(
+        wait.reason_code, wait.message, wait.subject, urgent=wait.reason_code in _NOTIFIED_APART
     )
 
 
@@ -120,16 +137,8 @@ def _list_waits(plan: Plan) -> list[Wait]:
 
 def _list_actions_needed(plane: ControlPlane, plan: Plan) -> list[Problem]:
     """Return every wait that needs a user's action, not only the one that the pass has chosen."""
-    waits = (
-        *_list_waits(plan),
-        *report_overloads(plane),
-        *report_blocked_network(plane.memory.network_check),
-    )
-    actions = {
-        _unhealthy(wait.reason_code, wait.message, wait.subject, urgent=wait.reason_code in _NOTIFIED_APART)
-        for wait in waits
-        if wait.reason_code in NEEDS_USER
-    }
+    waits = (*_list_waits(plan), *_list_observed_waits(plane))
+    actions = {_as_problem(wait) for wait in waits if wait.reason_code in NEEDS_USER}
     held = {action for action in actions if action.reason in _ABOUT_ONE_MACHINE}
     others = actions - held
     if not held and not plan.complete:

@@ -8,7 +8,7 @@ from tests.wdrip.clients.credentials.conftest import BUCKET, DOMAIN, INTERNAL, P
 from tests.wdrip.clients.credentials.policies import without
 from wdrip.clients.errors import ForbiddenError
 from wdrip.clients.oss import Bucket
-from wdrip.errors import InvalidInput, PermanentError
+from wdrip.errors import Denial, InvalidInput, PermanentError
 
 DENY = {"Effect": "Deny", "Action": "oss:PutObject", "Resource": "*"}
 
@@ -34,6 +34,14 @@ def test_a_missing_permission_is_not_called_a_foreign_bucket(company):
         Bucket(company.user(without("oss:GetBucketInfo"))).ensure()
     with pytest.raises(ForbiddenError, match=r"^cannot read .*lack oss:GetObject"):
         Bucket(company.user(without("oss:GetObject"))).head("wdrip/a")
+
+
+def test_a_missing_permission_is_a_denial_even_when_it_is_reported_as_bad_input(company):
+    with pytest.raises(InvalidInput) as refused:
+        Bucket(company.user(without("oss:GetBucketInfo"))).ensure()
+    with pytest.raises(ForbiddenError) as forbidden:
+        Bucket(company.user(without("oss:GetObject"))).head("wdrip/a")
+    assert refused.value.denial is forbidden.value.denial is Denial.PERMISSION
 
 
 def test_a_deny_statement_is_found_in_the_right_policy(company):

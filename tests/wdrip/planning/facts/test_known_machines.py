@@ -4,12 +4,15 @@ from datetime import timedelta
 
 from tests.wdrip.planning.pools.observations import NOW, a_pool, attempt, machine, ready, seen
 from tests.world.planes import plane, record
+from wdrip.errors import Denial
 from wdrip.models.observation.cluster import Observed
 from wdrip.models.reconcile.attempt import Outcome
+from wdrip.models.reconcile.cause import Cause
 from wdrip.models.reconcile.machine import MachinePhase
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
+from wdrip.planning.facts.credentials import forget_denied_attempts
 from wdrip.planning.healing.workers import heal_workers
 from wdrip.planning.reconcile.update import update_memory
 
@@ -71,3 +74,24 @@ def test_the_steps_of_a_working_machine_are_dropped_so_that_records_stay_small()
     known = observe(memory, [ready(WORKER)], 3 * DAY)[0].machine("i-1")
     assert "steps" not in known.model_dump()
     assert len(known.model_dump_json()) < 350
+
+
+def test_a_launch_that_rejected_credentials_have_ended_is_resumed():
+    memory, _ = observe(Memory(), [])
+    denied = attempt("i-1", StepKind.GROW_POOLS, Outcome.FAILED, 0, cause=Cause(denial=Denial.CREDENTIALS))
+    memory = forget_denied_attempts(memory.record(denied), "new key", NOW)
+    assert observe(memory, [])[0].machine("i-1").phase is MachinePhase.JOINING
+
+
+def test_a_failed_launch_that_a_wrong_clock_has_dated_is_forgotten():
+    memory, _ = observe(Memory(), [])
+    memory = memory.record(attempt("i-1", StepKind.GROW_POOLS, Outcome.FAILED, -600))
+    assert observe(memory, [])[0].machine("i-1").steps.launch is None
+
+
+def test_a_failed_rejoin_goes_on_protecting_the_data_disks_of_a_machine_that_works():
+    machines = (WORKER.model_copy(update={"data_disks": 1}),)
+    memory, _ = observe(Memory(), [ready(WORKER)], machines=machines)
+    memory = memory.record(attempt("i-1", StepKind.JOIN_WORKER, Outcome.FAILED, 0, cause=Cause(setup=True)))
+    known = observe(memory, [ready(WORKER)], 3 * DAY, machines)[0].machine("i-1")
+    assert (known.phase, known.has_failed_rejoin) == (MachinePhase.READY, True)

@@ -44,13 +44,8 @@ from wdrip.clients.kubernetes.stream import ClusterStream
 from wdrip.clients.kubernetes.transport import ADMINISTRATORS
 from wdrip.clients.ros import Stack
 from wdrip.errors import WdripError
-from wdrip.models.api.resources import (
-    DEFAULT_NODE_POOL,
-    default_node_pool,
-    master_set,
-    master_set_crd,
-    node_pool_crd,
-)
+from wdrip.models.api.definitions import master_set_crd, node_pool_crd
+from wdrip.models.api.resources import DEFAULT_NODE_POOL, default_node_pool, master_set
 from wdrip.models.backup.health import BackupHealth
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord, Phase, Versions
 from wdrip.nodes.secret_files import BOOTSTRAP_GROUP

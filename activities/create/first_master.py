@@ -16,7 +16,7 @@ from activities.tasks import HandoverTask, InitTask, MachineTask, NodeTask, Star
 from wdrip import names
 from wdrip.clients.ecs_options import MachineOptions
 from wdrip.errors import TemporaryError, WdripError
-from wdrip.models.api import resources
+from wdrip.models.api import definitions
 from wdrip.models.change_state.template import Transition
 from wdrip.models.cluster.digests import master_digest
 from wdrip.models.cluster.record import MachineRecord
@@ -102,8 +102,8 @@ class Bootstrap(ActivityGroup):
     def _try_crds(self, task: NodeTask) -> None:
         """Create the CRDs, because the API server delays their objects during their first two seconds."""
         with suppress(WdripError), cluster_api(self._clients, task.record) as api:
-            api.apply_crd(resources.master_set_crd())
-            api.apply_crd(resources.node_pool_crd())
+            api.apply_crd(definitions.master_set_crd())
+            api.apply_crd(definitions.node_pool_crd())
 
     def _run(self, task: NodeTask, operation: NodeOperation) -> str:
         return bootstrap.run(self._clients, task, operation)

@@ -9,7 +9,7 @@ from activities.support.waiting import Pending, wait_for
 from activities.tasks import ManifestsTask, NodeTask
 from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.errors import PermanentError
-from wdrip.models.api import resources
+from wdrip.models.api import definitions, resources
 from wdrip.models.change_state.manifests import Inventory
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.manifests import Manifest
@@ -34,7 +34,7 @@ class Kubernetes(ActivityGroup):
 
 def install_crds(api: ClusterApi) -> None:
     """Create or update the MasterSet and NodePool CRDs, and wait until they are served."""
-    crds = (resources.master_set_crd(), resources.node_pool_crd())
+    crds = (definitions.master_set_crd(), definitions.node_pool_crd())
     for crd in crds:
         api.apply_crd(crd)
 

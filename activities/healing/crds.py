@@ -5,7 +5,7 @@ from contextlib import contextmanager
 from typing import Any
 
 from activities.api.session import cluster_api
-from activities.observation.workload import read_crds, was_deleted_with_earlier_crd
+from activities.observation.own_objects import read_crds, was_deleted_with_earlier_crd
 from activities.runtime.step_activity import StepCall, attempt_activity
 from activities.store.index import read_stored_objects
 from activities.support.clients import Clients
@@ -13,7 +13,7 @@ from activities.support.waiting import Pending, wait_for
 from wdrip.clients.errors import extract_refusal
 from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.errors import PermanentError, WdripError
-from wdrip.models.api import resources
+from wdrip.models.api import definitions, resources
 from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.base.text import singular_or_plural
 from wdrip.models.observation.cluster import CrdState
@@ -80,7 +80,7 @@ def _includes_node_pool_crd(crds: list[CrdState]) -> bool:
 
 def _establish_crds(api: ClusterApi) -> bool | Pending:
     """Create missing CRDs. True once all are established."""
-    crds = [resources.master_set_crd(), resources.node_pool_crd()]
+    crds = [definitions.master_set_crd(), definitions.node_pool_crd()]
     existing = {crd.name for crd in read_crds(api) if crd.uid}
     for crd in crds:
         if crd["metadata"]["name"] not in existing:

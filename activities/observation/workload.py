@@ -1,23 +1,22 @@
 """Reading Nodes, wdrip's own objects and the workload from a cluster's API server."""
 
 import re
-import time
 from collections import Counter
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from datetime import UTC, datetime
+from datetime import datetime
 from functools import partial
-from logging import getLogger
-from typing import Any, Self, TypeVar
 
+from activities.observation.api_reads import ApiReads
 from activities.observation.cache import NodeCache, WorkloadCache
 from activities.observation.join_check import describe_problems, find_join_problems
+from activities.observation.node_loads import read_loads
+from activities.observation.own_objects import find_terminating_pools, read_crds, select_objects_to_store
 from activities.observation.tainted_nodes import with_tainted_nodes
 from wdrip import names
-from wdrip.clients.errors import ThrottledError
-from wdrip.clients.kubernetes.api import REACH_SECONDS, ClusterApi
-from wdrip.clients.kubernetes.objects.custom_resources import crd_state, master_set_state, node_pool_state
-from wdrip.clients.kubernetes.objects.fields import deleted_at, get_map
+from wdrip.clients.kubernetes.api import ClusterApi
+from wdrip.clients.kubernetes.objects.custom_resources import master_set_state, node_pool_state
+from wdrip.clients.kubernetes.objects.fields import get_map
 from wdrip.clients.kubernetes.objects.nodes import (
     KUBELET_STARTED,
     OUT_OF_MEMORY,
@@ -28,11 +27,9 @@ from wdrip.clients.kubernetes.objects.nodes import (
     oom_victims_by_node,
     starts_by_node,
 )
-from wdrip.clients.kubernetes.objects.pods import budget_state, pod_state, ready_api_server_node
+from wdrip.clients.kubernetes.objects.pods import budget_state, ready_api_server_node
 from wdrip.clients.kubernetes.objects.volumes import volume_states, with_volumes
-from wdrip.clients.kubernetes.transport import REQUEST_SECONDS, Json
-from wdrip.errors import WdripError
-from wdrip.models.api.resources import MASTER_SET_CRD, NODE_POOL_CRD
+from wdrip.clients.kubernetes.transport import Json
 from wdrip.models.api.stored_objects import StoredObject, StoredObjects
 from wdrip.models.config.optional_addon import ADDONS, NETWORK_POLICY
 from wdrip.models.observation.cluster import (
@@ -47,67 +44,11 @@ from wdrip.models.observation.cluster import (
 from wdrip.models.observation.pools import NodeLoad
 from wdrip.models.observation.workload import BudgetState, NodeCapacity, PodState, VolumeState
 from wdrip.planning.pools.disk_zones import is_waiting
-from wdrip.planning.pools.drain import loads_by_node, node_load
-from wdrip.planning.pools.shrink import MAX_REMOVALS
-
-MAX_SECONDS = 70
-"""No further read begins after this time: the pass must decide before its own deadline."""
-
-_Result = TypeVar("_Result")
-
-_log = getLogger(__name__)
-
-MAX_EXAMINED = 2 * MAX_REMOVALS
-"""How many healthy Nodes per pool have their pods read. The margin allows for Nodes with bare pods."""
 
 _POLICY_ADDON = f"{NETWORK_POLICY.kind} {NETWORK_POLICY.name}"
 
 _FAILING = re.compile("BackOff|Err|OOMKilled")
 """Matches the status of a pod that crashes or cannot start, but not of one that is starting or stopping."""
-
-
-class ApiReads:
-    """Records failed reads instead of raising, as long as the API server still reaches etcd."""
-
-    def __init__(self, api: ClusterApi) -> None:
-        self.failures: dict[str, str] = {}
-        """See `ClusterObservation.unreadable`."""
-        self._api = api
-        self._deadline = time.monotonic() + MAX_SECONDS
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *error: object) -> None:
-        """Restore the request timeout, which `get` shortens after a slow failure."""
-        self._api.request_seconds = REQUEST_SECONDS
-
-    def get(self, name: ApiRead, read: Callable[[], _Result]) -> _Result | None:
-        """Return the result of `read`, or None if it fails. Raises if the API server itself is unhealthy."""
-        if time.monotonic() > self._deadline:
-            self.failures[name.value] = f"cannot read {name.value}: earlier reads took over {MAX_SECONDS} s"
-            return None
-        # The first failure may come from one bad master behind the load balancer, so it is retried.
-        retry = not self.failures
-        while True:
-            started = time.monotonic()
-            try:
-                return read()
-            except WdripError as error:
-                failure = str(error)
-                retry = retry and not isinstance(error, ThrottledError)
-            except (ValueError, TypeError, LookupError, AttributeError):
-                _log.exception("cannot parse the API server's response for %s", name.value)
-                failure = f"cannot read {name.value}: cannot parse the response; see the worker's log"
-                retry = False
-            if time.monotonic() - started > REACH_SECONDS:
-                # More lists may hang, and all of them must fit into one pass.
-                self._api.request_seconds = REACH_SECONDS
-            self._api.check_health()
-            if not retry:
-                self.failures[name.value] = failure
-                return None
-            retry = False
 
 
 @dataclass(frozen=True)
@@ -201,8 +142,8 @@ def read_api(
             addons=reads.get(ApiRead.ADDONS, lambda: _read_addons(api)),
         )
         if crds is not None and raw_pools is not None:
-            stored = _objects_to_store(cluster_uid, crds, raw_master_set, raw_pools)
-            view = replace(view, objects=stored, terminating_pools=_find_terminating_pools(crds, raw_pools))
+            stored = select_objects_to_store(cluster_uid, crds, raw_master_set, raw_pools)
+            view = replace(view, objects=stored, terminating_pools=find_terminating_pools(crds, raw_pools))
 
         # The autoscaler needs all pods. Without it, the pod counts of shrinking pools are enough.
         if autoscaled:
@@ -210,8 +151,8 @@ def read_api(
             view = _with_pods(api, reads, view, pods or ())
         elif machines is not None:
             cache.discard()
-            read_loads = partial(_read_loads, api, node_pools or (), machines, nodes or (), failed_removals)
-            view = replace(view, loads=reads.get(ApiRead.PODS, read_loads) or {})
+            read = partial(read_loads, api, node_pools or (), machines, nodes or (), failed_removals)
+            view = replace(view, loads=reads.get(ApiRead.PODS, read) or {})
         if machines is not None:
             view = _with_control_plane(api, reads, view, machines, check_joins=check_joins)
             if api.manages_pod_network:
@@ -370,113 +311,3 @@ def _read_volumes(
     attachable = {node["metadata"]["name"]: attachable_volumes(node) for node in api.list_csi_nodes()}
     claims, volumes, classes = api.list_claims(), api.list_volumes(), api.list_storage_classes()
     return with_volumes(pods, claims, volumes, classes), attachable, volume_states(volumes, claims)
-
-
-def read_crds(api: ClusterApi) -> tuple[CrdState, ...]:
-    return tuple(crd_state(name, api.crd(name)) for name in (MASTER_SET_CRD, NODE_POOL_CRD))
-
-
-def was_deleted_with_earlier_crd(crds: Sequence[CrdState], pool: Mapping[str, Any]) -> bool:
-    """True if the NodePool is still terminating because an earlier CRD was deleted."""
-    deleted = deleted_at(dict(pool))
-    return any(crd.name == NODE_POOL_CRD and crd.was_created_after(deleted) for crd in crds)
-
-
-def _objects_to_store(
-    cluster_uid: str, crds: Sequence[CrdState], master_set: Json | None, pools: Sequence[Json]
-) -> StoredObjects | None:
-    """Build the bucket's copy of MasterSet and NodePools; None without a MasterSet and usable CRDs."""
-    if master_set is None or not all(crd.is_usable for crd in crds):
-        return None
-    leftovers = [pool["metadata"]["name"] for pool in pools if was_deleted_with_earlier_crd(crds, pool)]
-    # An empty UID records that some of the CRD's objects must still be recreated.
-    uids = {crd.name: "" if leftovers and crd.name == NODE_POOL_CRD else crd.uid for crd in crds}
-    return StoredObjects.of(cluster_uid, datetime.now(UTC), master_set, pools, uids, leftovers)
-
-
-def _find_terminating_pools(crds: Sequence[CrdState], pools: Sequence[Json]) -> tuple[StoredObject, ...]:
-    """Return the NodePools that the deletion of their CRD, current or earlier, is removing."""
-    terminating = any(crd.name == NODE_POOL_CRD and crd.terminating for crd in crds)
-    return tuple(
-        StoredObject.of(pool) for pool in pools if terminating or was_deleted_with_earlier_crd(crds, pool)
-    )
-
-
-def _read_loads(
-    api: ClusterApi,
-    pools: Sequence[NodePoolState],
-    machines: Sequence[MachineState],
-    nodes: Sequence[NodeState],
-    failed_removals: Collection[str],
-) -> Mapping[str, NodeLoad]:
-    """Count the pods that a drain would evict from each Node of a shrinking pool. Raises the client's errors.
-
-    To avoid listing all pods, they are read only for the Nodes that are likely to be removed: the troubled
-    ones (e.g. unhealthy, cordoned, or in `failed_removals`), and each pool's Nodes with the fewest pods.
-    """
-    ordinary_by_pool, troubled = _classify_shrinking_nodes(pools, machines, nodes, failed_removals)
-    if len(troubled) > MAX_EXAMINED:
-        return _read_all_loads(api)
-    has_large_pool = any(len(pool_nodes) > MAX_EXAMINED for pool_nodes in ordinary_by_pool)
-    counts = api.count_pods() if has_large_pool else {}
-    loads = {name: _read_load(api, name) for name in troubled}
-    for pool_nodes in ordinary_by_pool:
-        pool_nodes.sort(key=lambda name: counts.get(name, 0))
-        lightest, unread = pool_nodes[:MAX_EXAMINED], pool_nodes[MAX_EXAMINED:]
-        loads |= {name: _read_load(api, name) for name in lightest}
-        # A bare pod has no controller to recreate it, so its Node is a bad choice for a removal.
-        good_choices = [name for name in lightest if not loads[name].bare]
-        if unread and len(good_choices) < MAX_REMOVALS:
-            return _read_all_loads(api)
-        # Assume the worst about the unread Nodes: that all their pods are bare.
-        loads |= {name: NodeLoad(pods=counts.get(name, 1), bare=counts.get(name, 1)) for name in unread}
-    return loads
-
-
-def _read_all_loads(api: ClusterApi) -> Mapping[str, NodeLoad]:
-    return loads_by_node(map(pod_state, api.list_pods()))
-
-
-def _classify_shrinking_nodes(
-    pools: Sequence[NodePoolState],
-    machines: Sequence[MachineState],
-    nodes: Sequence[NodeState],
-    failed_removals: Collection[str],
-) -> tuple[list[list[str]], set[str]]:
-    """Return the ordinary Nodes of each shrinking pool, newest first, and the troubled Nodes of these pools.
-
-    A Node is troubled if it is NotReady or cordoned, or if its machine is unknown, lacks its tags, or has had
-    a failed removal. The other Nodes are ordinary.
-    """
-    with_machine = {machine.node_name for machine in machines}
-    # Ignore a terminating Node without a machine: a finalizer may block its deletion forever.
-    existing = {node.name for node in nodes if node.deleted is None or node.name in with_machine}
-    ordinary = _find_ordinary_nodes(machines, nodes, failed_removals)
-    newest_first = sorted(machines, key=lambda machine: machine.created, reverse=True)
-    without_machine = sorted(existing - with_machine)
-    ordinary_by_pool: list[list[str]] = []
-    troubled: set[str] = set()
-    for pool in pools:
-        pool_nodes = [machine.node_name for machine in newest_first if machine.node_pool == pool.name]
-        # A Node whose machine is not known yet may belong to any pool, so it counts for each.
-        pool_nodes += without_machine
-        if pool.deleting or len(pool_nodes) > pool.desired:
-            ordinary_by_pool.append([name for name in pool_nodes if name in ordinary])
-            troubled |= existing.intersection(pool_nodes) - ordinary
-    return ordinary_by_pool, troubled
-
-
-def _find_ordinary_nodes(
-    machines: Sequence[MachineState], nodes: Sequence[NodeState], failed_removals: Collection[str]
-) -> set[str]:
-    """Return the names of the Ready, schedulable Nodes whose machine has its tags and no failed removal."""
-    schedulable = {node.name for node in nodes if node.is_ready and not node.unschedulable}
-    return schedulable & {
-        machine.node_name
-        for machine in machines
-        if machine.is_confirmed and machine.instance_id not in failed_removals
-    }
-
-
-def _read_load(api: ClusterApi, node: str) -> NodeLoad:
-    return node_load(map(pod_state, api.list_pods(node, cached=True)))

@@ -20,9 +20,10 @@ from wdrip.clients.kubernetes.api import MASTER_SETS, NODE_POOLS, ClusterApi
 from wdrip.clients.kubernetes.objects.pods import budget_state, pod_state
 from wdrip.clients.kubernetes.transport import Json
 from wdrip.errors import PermanentError, TemporaryError, UnreachableError, WdripError
-from wdrip.models.api import resources
+from wdrip.models.api import definitions
 from wdrip.models.api.conditions import Condition
-from wdrip.models.api.resources import API_VERSION, MASTER_SET_NAME, POOL_FINALIZER, REVISION
+from wdrip.models.api.definitions import REVISION
+from wdrip.models.api.resources import API_VERSION, MASTER_SET_NAME, POOL_FINALIZER
 from wdrip.models.backup.health import BackupHealth
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.events.event import Event
@@ -220,12 +221,12 @@ def upgrade_crds(api: ClusterApi) -> None:
     A newer CRD stays, because an older schema would drop fields that users have set. One that is missing or
     being deleted is left to `RestoreDefinitions`.
     """
-    for crd in (resources.master_set_crd(), resources.node_pool_crd()):
+    for crd in (definitions.master_set_crd(), definitions.node_pool_crd()):
         current = api.crd(crd["metadata"]["name"])
         if current is None or "deletionTimestamp" in current["metadata"]:
             continue
-        revision = (current["metadata"].get("annotations") or {}).get(resources.REVISION_ANNOTATION, "")
-        if not revision.isdecimal() or int(revision) < resources.REVISION:
+        revision = (current["metadata"].get("annotations") or {}).get(definitions.REVISION_ANNOTATION, "")
+        if not revision.isdecimal() or int(revision) < definitions.REVISION:
             api.apply_crd(crd)
 
 

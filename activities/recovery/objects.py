@@ -10,7 +10,7 @@ from activities.create.objects import install_crds
 from activities.healing.crds import await_crds, release_pool
 from activities.machine.bootstrap import image_repository
 from activities.machine.lookup import cluster_tags
-from activities.observation.workload import read_crds
+from activities.observation.own_objects import read_crds
 from activities.recovery.offers import read_backup_record
 from activities.runtime.stage_activity import StageCall, stage_activity
 from activities.store.index import read_stored_objects

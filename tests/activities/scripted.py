@@ -16,12 +16,8 @@ from wdrip.clients.ecs_catalogue import InstanceType, Zone
 from wdrip.clients.errors import OutOfStockError
 from wdrip.clients.kubernetes.objects.nodes import FIELD_MANAGER, node_state
 from wdrip.errors import PermanentError, TemporaryError
-from wdrip.models.api.resources import (
-    MASTER_SET_CRD,
-    NODE_POOL_CRD,
-    REVISION,
-    REVISION_ANNOTATION,
-)
+from wdrip.models.api.definitions import REVISION, REVISION_ANNOTATION
+from wdrip.models.api.resources import MASTER_SET_CRD, NODE_POOL_CRD
 from wdrip.models.observation.cluster import NodeState
 from wdrip.planning.facts.topology import address_of
 

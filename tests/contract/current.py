@@ -11,7 +11,7 @@ from tests.temporal_server import temporal_server
 from wdrip.clients.oss import Bucket
 from wdrip.models.api.condition_reasons import MASTER_SET_CONDITIONS, NODE_POOL_CONDITIONS
 from wdrip.models.api.conditions import ConditionType, Reason
-from wdrip.models.api.resources import master_set_crd, node_pool_crd
+from wdrip.models.api.definitions import master_set_crd, node_pool_crd
 from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.backup.index import BackupEntry, BackupIndex, FailedDrills
 from wdrip.models.backup.last_recovery import LastRecovery

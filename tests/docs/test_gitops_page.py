@@ -9,7 +9,8 @@ import yaml
 from tests.activities.scripted import merge
 from tests.wdrip.models.schemas import accepts, schema_of
 from wdrip.clients.kubernetes.objects.custom_resources import master_set_state, node_pool_state
-from wdrip.models.api.resources import API_VERSION, master_set_crd, node_pool_crd
+from wdrip.models.api.definitions import master_set_crd, node_pool_crd
+from wdrip.models.api.resources import API_VERSION
 from wdrip.package import NEWEST_VERSION
 from wdrip.planning.pools.scale import wait_if_protected
 from wdrip.planning.pools.spec import find_spec_problems

@@ -11,7 +11,7 @@ import pytest
 from tests.activities.change.preflight.preflight_cluster import PreflightCluster
 from tests.activities.conftest import record, recovery, run  # noqa: F401 - fixtures
 from tests.objects.control_plane import run_control_plane
-from wdrip.models.api import resources
+from wdrip.models.api import definitions, resources
 from wdrip.nodes.launcher import render
 from wdrip.security.bundle import SecretsBundle
 
@@ -105,7 +105,7 @@ def test_findings_follow_from_real_objects_and_metrics(recovery, tmp_path):  # n
     with run_control_plane(tmp_path, SecretsBundle.new("")) as plane:
         cluster.cloud.cluster = lambda *_: plane.open_api()
         with plane.open_api() as api:
-            api.apply_crd(resources.node_pool_crd())
+            api.apply_crd(definitions.node_pool_crd())
             await_that(lambda: api.is_established(resources.NODE_POOL_CRD))
             for node in cluster.nodes.values():
                 api.apply({"apiVersion": "v1", "kind": "Node", "metadata": node["metadata"]}, "kubelet")

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from activities.observation import workload
+from activities.observation import api_reads
 from activities.observation.join_check import find_join_problems
 from tests.activities.observation.failing_reads import fail
 from tests.activities.observation.idle_cluster import MASTERS, cloud, observe_once, record  # noqa: F401 - fixtures
@@ -112,13 +112,13 @@ def test_server_that_throttles_everything_is_not_down(cloud, observe_once):
 def test_reads_that_all_hang_fit_into_a_pass(monkeypatch):
     api, now = ScriptedApi(), [0.0]
     api.request_seconds = REQUEST_SECONDS
-    monkeypatch.setattr(workload, "time", SimpleNamespace(monotonic=lambda: now[0]))
+    monkeypatch.setattr(api_reads, "time", SimpleNamespace(monotonic=lambda: now[0]))
 
     def hang():
         now[0] += api.request_seconds
         raise TemporaryError("no answer in time")
 
-    with workload.ApiReads(api) as reading:
+    with api_reads.ApiReads(api) as reading:
         reading.get(ApiRead.EVENTS, hang)
         reading.get(ApiRead.PODS, hang)
         assert (now[0], reading.get(ApiRead.NODES, lambda: "nodes")) == (
@@ -128,7 +128,7 @@ def test_reads_that_all_hang_fit_into_a_pass(monkeypatch):
         for read in ApiRead:
             reading.get(read, hang)
 
-    assert now[0] <= workload.MAX_SECONDS + REACH_SECONDS
+    assert now[0] <= api_reads.MAX_SECONDS + REACH_SECONDS
     assert (len(reading.failures), api.request_seconds) == (len(ApiRead), REQUEST_SECONDS)
 
 

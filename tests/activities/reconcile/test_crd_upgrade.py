@@ -7,16 +7,16 @@ import pytest
 
 from activities.reconcile.status import upgrade_crds
 from tests.activities.scripted import ScriptedApi
-from wdrip.models.api import resources
+from wdrip.models.api import definitions, resources
 
 
 @pytest.mark.parametrize(
     ("metadata", "applied"),
     [
         ({"annotations": {}}, True),
-        ({"annotations": {resources.REVISION_ANNOTATION: "junk"}}, True),
-        ({"annotations": {resources.REVISION_ANNOTATION: str(resources.REVISION)}}, False),
-        ({"annotations": {resources.REVISION_ANNOTATION: str(resources.REVISION + 1)}}, False),
+        ({"annotations": {definitions.REVISION_ANNOTATION: "junk"}}, True),
+        ({"annotations": {definitions.REVISION_ANNOTATION: str(definitions.REVISION)}}, False),
+        ({"annotations": {definitions.REVISION_ANNOTATION: str(definitions.REVISION + 1)}}, False),
         ({"annotations": {}, "deletionTimestamp": "2026-01-01T00:00:00Z"}, False),
     ],
 )
@@ -35,6 +35,6 @@ def without_descriptions(schema):
 
 def test_changed_crd_has_a_higher_revision():
     """Reworded descriptions alone need no upgrade of running clusters."""
-    specs = [resources.master_set_crd()["spec"], resources.node_pool_crd()["spec"]]
+    specs = [definitions.master_set_crd()["spec"], definitions.node_pool_crd()["spec"]]
     digest = hashlib.sha256(json.dumps(without_descriptions(specs), sort_keys=True).encode()).hexdigest()[:12]
-    assert (resources.REVISION, digest) == (6, "d8a69e824421"), "raise REVISION, then update both values"
+    assert (definitions.REVISION, digest) == (6, "d8a69e824421"), "raise REVISION, then update both values"

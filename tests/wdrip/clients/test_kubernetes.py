@@ -31,7 +31,8 @@ from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.clients.kubernetes.objects.nodes import node_state
 from wdrip.clients.kubernetes.stream import ClusterStream, StreamError
 from wdrip.errors import PermanentError, TemporaryError
-from wdrip.models.api.resources import default_node_pool, master_set_crd
+from wdrip.models.api.definitions import master_set_crd
+from wdrip.models.api.resources import default_node_pool
 from wdrip.security import pki
 from wdrip.security.bundle import SecretsBundle
 

@@ -7,8 +7,8 @@ import pytest
 from tests.wdrip.models.files.samples import CLUSTER, cluster
 from tests.wdrip.models.schemas import accepts, schema_of
 from wdrip.errors import InvalidInput
+from wdrip.models.api.definitions import node_pool_crd
 from wdrip.models.api.node_pool import NodePoolSpec
-from wdrip.models.api.resources import node_pool_crd
 from wdrip.models.cluster.digests import pool_digest
 from wdrip.models.config.disk import Disk
 

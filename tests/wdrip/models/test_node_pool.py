@@ -13,8 +13,8 @@ from tests.wdrip.models.schemas import accepts, schema_of
 from tests.world.examples import NODE_POOL
 from wdrip.errors import InvalidInput
 from wdrip.models.api.conditions import Condition, ConditionType, Reason
+from wdrip.models.api.definitions import node_pool_crd
 from wdrip.models.api.node_pool import NodePoolSpec, NodePoolStatus, PoolPhase
-from wdrip.models.api.resources import node_pool_crd
 
 SCHEMA = schema_of(node_pool_crd())
 SPEC = SCHEMA["properties"]["spec"]

@@ -7,13 +7,8 @@ import yaml
 
 from tests.wdrip.models.schemas import accepts, schema_of, version_of
 from tests.world.examples import NODE_POOL
-from wdrip.models.api.resources import (
-    adapt_to_server,
-    default_node_pool,
-    master_set,
-    master_set_crd,
-    node_pool_crd,
-)
+from wdrip.models.api.definitions import adapt_to_server, master_set_crd, node_pool_crd
+from wdrip.models.api.resources import default_node_pool, master_set
 
 CRDS = [master_set_crd(), node_pool_crd()]
 

@@ -18,7 +18,8 @@ from wdrip.clients.kubernetes.apply import ApplyApi
 from wdrip.clients.kubernetes.objects.nodes import FIELD_MANAGER, node_state
 from wdrip.clients.kubernetes.transport import METADATA, REQUEST_SECONDS, Json
 from wdrip.errors import UnreachableError, WdripError
-from wdrip.models.api.resources import API_VERSION, MASTER_SET_NAME, adapt_to_server
+from wdrip.models.api.definitions import adapt_to_server
+from wdrip.models.api.resources import API_VERSION, MASTER_SET_NAME
 from wdrip.models.observation.cluster import NodeState
 
 REACH_SECONDS = 5

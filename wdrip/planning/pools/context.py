@@ -1,11 +1,11 @@
 """What the planners in `scale.py`, `grow.py`, `shrink.py` and `rollout.py` know about one pool."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import Self
 
 from wdrip.models.api.node_pool import Strategy
-from wdrip.models.observation.cluster import NodePoolState
+from wdrip.models.observation.cluster import MachineState, NodePoolState
 from wdrip.models.observation.pools import PoolObservation, ScalingDecision
 from wdrip.models.reconcile.attempt import pool_group
 from wdrip.models.reconcile.decision import Act, Target
@@ -27,6 +27,8 @@ class PoolContext:
     """None if the pool is not autoscaled, or the autoscaler could not decide."""
     cluster_zones: Sequence[str]
     rollout: Rollout
+    is_refused: bool = False
+    """True if the pool's spec is refused. `pool` then has the last accepted one."""
 
     @property
     def declared_limits(self) -> tuple[int, int]:
@@ -71,6 +73,14 @@ class PoolContext:
     def is_shrink_requested(self) -> bool:
         """True if machines must still be removed because a user has lowered the size."""
         return self.surplus > 0 and bool(self.memory.ordered_removals)
+
+    def select_staying(self, machines: Iterable[MachineState]) -> list[MachineState]:
+        """Return the machines that the rollout does not replace."""
+        due = {machine.instance_id for machine in self.rollout.due}
+        return [machine for machine in machines if machine.instance_id not in due]
+
+    def select_up_to_date(self, machines: Iterable[MachineState]) -> list[MachineState]:
+        return [one for one in self.select_staying(machines) if one.instance_id not in self.rollout.kept]
 
     def with_size(self, size: int) -> Self:
         return replace(self, pool=self.pool.model_copy(update={"desired": size}))

@@ -17,6 +17,7 @@ from wdrip.planning.pools.backoff import (
     find_launch_failures,
     find_vacated_zones,
 )
+from wdrip.planning.pools.budget import count_free
 from wdrip.planning.pools.context import PoolContext
 from wdrip.planning.pools.machines import has_launch_ended, join_deadline
 from wdrip.planning.pools.spec import zones_for
@@ -58,7 +59,8 @@ def plan_growth(context: PoolContext, replaced: Sequence[MachineState] = ()) -> 
 
 
 def launch_replacements(context: PoolContext, machines: Sequence[MachineState], reason: str) -> Decision:
-    """Launch a replacement for each of these machines, above the pool's size."""
+    """Launch replacements above the pool's size, for as many of these machines as the budget allows."""
+    machines = machines[: count_free(context)]
     larger = context.with_size(len(context.machines.active) + len(machines))
     decision = plan_growth(replace(larger, scaling=None), machines)
     return decision.model_copy(update={"reason": reason}) if isinstance(decision, Act) else decision
@@ -68,7 +70,7 @@ def launch_for_disks(context: PoolContext) -> Act | Wait | None:
     """Launch a machine above the pool's size, in the zone of a pending pod's volume. See `disk_zones.py`."""
     name, facts, memory = context.pool.name, context.facts, context.plane.memory
     waits = []
-    for disk in facts.disk_waits:
+    for disk in facts.disk_waits if count_free(context) else ():
         reason = f"pod {disk.pod} needs a machine of pool {name} in {disk.zone}, where its volume is"
         if not facts.spare_nodes:
             message = (

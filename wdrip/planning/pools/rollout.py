@@ -5,7 +5,7 @@ that many outdated machines, plus `maxUnavailable`. A new machine that fails is 
 next batch, the evicted workloads must be Ready again (`batch.py`).
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 
 from wdrip.models.api.conditions import Reason
 from wdrip.models.base.refusal import describe_failure
@@ -90,7 +90,7 @@ def replace_next(context: PoolContext) -> Decision:
     being_healed = (
         machine for machine in context.machines.unhealthy if not context.plane.is_held(machine.instance_id)
     )
-    if unhealthy := select_staying(context, being_healed):
+    if unhealthy := context.select_staying(being_healed):
         return _wait_for_healing(context, unhealthy)
     if context.pool.spec.autoscaling is not None and context.scaling is None:
         message = f"the rollout of pool {name} waits until the autoscaler can decide on its size"
@@ -112,7 +112,7 @@ def _plan_batch(context: PoolContext, reason: str) -> Decision:
     max_surge, max_unavailable = context.limits
     if max_surge and not context.surplus:
         wait = wait_for_workloads(plane, context.pool, facts)
-        return wait or grow.launch_replacements(context, context.rollout.replaceable[:max_surge], reason)
+        return wait or grow.launch_replacements(context, context.rollout.replaceable, reason)
     return _plan_removals(context, max_unavailable, reason)
 
 
@@ -190,20 +190,9 @@ def report_unfinished(context: PoolContext) -> Wait | None:
     return _wait_for_volumes(context) or Wait(message=message)
 
 
-def select_staying(context: PoolContext, machines: Iterable[MachineState]) -> list[MachineState]:
-    """Return the machines that the rollout does not replace."""
-    due = {machine.instance_id for machine in context.rollout.due}
-    return [machine for machine in machines if machine.instance_id not in due]
-
-
-def select_up_to_date(context: PoolContext, machines: Iterable[MachineState]) -> list[MachineState]:
-    staying = select_staying(context, machines)
-    return [machine for machine in staying if machine.instance_id not in context.rollout.kept]
-
-
 def _list_newest(context: PoolContext, number: int) -> list[MachineState]:
     """Return the `number` newest Ready machines that are up to date, oldest first."""
-    staying = select_up_to_date(context, context.machines.ready)
+    staying = context.select_up_to_date(context.machines.ready)
     staying.sort(key=lambda machine: (machine.created, machine.instance_id))
     return staying[-number:] if number > 0 else []
 

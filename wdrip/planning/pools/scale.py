@@ -25,13 +25,13 @@ from wdrip.planning.facts.topology import describe_machines
 from wdrip.planning.gates.crds import describe_crd_problem
 from wdrip.planning.gates.machine_guards import guard_step, wait_for_uncertain
 from wdrip.planning.gates.pause import is_node_pause, wait_for_annotation
-from wdrip.planning.pools import grow, reclaims, rollout, shrink
+from wdrip.planning.pools import budget, grow, reclaims, rollout, shrink
 from wdrip.planning.pools.accepted import as_accepted
 from wdrip.planning.pools.backoff import join_backoff, write_backoff
 from wdrip.planning.pools.context import PoolContext
 from wdrip.planning.pools.failed import remove_failed, report_unremoved
 from wdrip.planning.pools.held import list_held
-from wdrip.planning.pools.machines import classify_machines, find_replacements
+from wdrip.planning.pools.machines import classify_machines
 from wdrip.planning.pools.outdated import Rollout, find_rollout
 from wdrip.planning.pools.size import contested_until, effective_size
 from wdrip.planning.pools.spec import find_pool_problems
@@ -130,15 +130,13 @@ def _replace_lost(context: PoolContext) -> Decision:
     if pool is None:
         return Settled()
     facts = context.facts.model_copy(update={"refusal": ""})
-    context = replace(context, pool=pool, facts=facts, scaling=None, rollout=Rollout())
+    context = replace(context, pool=pool, facts=facts, scaling=None, rollout=Rollout(), is_refused=True)
     urgent = reclaims.plan_during_reclaims(context) or remove_failed(context)
     if urgent or context.surplus < 0 or context.machines.joining or context.machines.refused:
         return urgent or _plan_without_excess(
             context.with_size(max(pool.desired, len(context.machines.active)))
         )
-    # A refused pool gives no machine back, so each one above its size uses up a spare one.
-    may_launch = not context.surplus or len(facts.spare_nodes) > context.surplus
-    return (grow.launch_for_disks(context) if may_launch else None) or Settled()
+    return grow.launch_for_disks(context) or Settled()
 
 
 def _describe_problems(problems: Sequence[Finding]) -> str:
@@ -237,7 +235,7 @@ def _plan_rollout(context: PoolContext) -> Decision | None:
     # The check of a paused Node holds the next drain, but not the launches and joins of other machines.
     if check and not (is_incomplete and is_node_pause(guard_step(context.plane, check))):
         return check
-    if not check and context.surplus > _count_allowed_surge(context):
+    if not check and budget.is_exceeded_in_rollout(context):
         return None
     if is_incomplete:
         # First finish the joins and launch missing machines. For that, the size includes the surge machines.
@@ -268,22 +266,9 @@ def _uncordon_while_held(context: PoolContext, decision: Decision) -> Decision |
 
 def _move_before_replacing(context: PoolContext) -> Act | None:
     """Launch the machine for a pending pod's disk before the rollout's next batch, which may take hours."""
-    max_surge, _ = context.limits
-    if context.surplus >= max(max_surge, 1):
-        return None
     # It is no launch of the rollout, which must not stop because that zone is sold out.
     launch = grow.launch_for_disks(replace(context, rollout=Rollout()))
     return launch if isinstance(launch, Act) else None
-
-
-def _count_allowed_surge(context: PoolContext) -> int:
-    """Return how many machines the pool may now have above its size because of the rollout."""
-    max_surge, _ = context.limits
-    # More than maxSurge may exist: after a failed launch, even a pool with `maxSurge: 0` launches one.
-    launched = len(find_replacements(context.plane, context.machines))
-    # Only up-to-date machines can be surge machines: one of an earlier spec may never have been checked.
-    up_to_date = len(rollout.select_up_to_date(context, context.machines.active))
-    return min(max(max_surge, launched), up_to_date)
 
 
 def _plan_without_excess(context: PoolContext) -> Decision:

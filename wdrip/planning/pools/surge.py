@@ -7,7 +7,7 @@ from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.system_events import find_near
 from wdrip.planning.facts.topology import describe_machines
 from wdrip.planning.gates.machine_guards import guard_step
-from wdrip.planning.pools import grow, shrink
+from wdrip.planning.pools import budget, grow, shrink
 from wdrip.planning.pools.backoff import find_failed_removals, find_launch_failures
 from wdrip.planning.pools.context import PoolContext
 from wdrip.planning.pools.held import report_held
@@ -139,10 +139,10 @@ def _find_misplaced(context: PoolContext) -> dict[str, MachineState]:
 
 def _find_in_the_way(context: PoolContext) -> dict[str, MachineState]:
     """Like `_find_unused`, for a surge machine of a failed drain if a pending pod's disk needs its place."""
-    plane, facts, (max_surge, _) = context.plane, context.facts, context.limits
-    if not context.rollout.is_active or not facts.disk_waits or context.surplus < max_surge:
+    plane, facts = context.plane, context.facts
+    if not context.rollout.is_active or not facts.disk_waits or budget.count_free(context):
         return {}
-    launch = grow.launch_for_disks(context)
+    launch = grow.launch_for_disks(context.with_size(len(context.machines.active)))
     if not isinstance(launch, Act) or not isinstance(guard_step(plane, launch), Act):
         return {}
     zone = launch.target.launches[0].zone_id

@@ -16,12 +16,8 @@ from tests.world.adversarial.neighbours.refusals import StatusError, Write
 from tests.world.adversarial.neighbours.rules import SharedJudge
 from tests.world.adversarial.sources import Source
 from wdrip import names
-from wdrip.models.api.resources import (
-    API_VERSION,
-    MASTER_SET_NAME,
-    master_set_crd,
-    node_pool_crd,
-)
+from wdrip.models.api.definitions import master_set_crd, node_pool_crd
+from wdrip.models.api.resources import API_VERSION, MASTER_SET_NAME
 
 _PATH = re.compile(
     r"/(?:api/v1|apis/[^/]+/[^/]+)(?:/namespaces/(?P<namespace>[^/]+))?"

@@ -172,9 +172,9 @@ def _show_verdict(facts: Facts, seen: LastSeen, now: datetime) -> list[str]:
     """Return the problems that the last pass has stored."""
 
     def describe(problem: Problem) -> str:
-        if problem.reason == Reason.API_UNREACHABLE and seen.stale:
-            return "the API server was down when the cluster was last observed"
-        if problem.reason == Reason.API_UNREACHABLE and seen.api_down_since:
+        if problem.reason in (Reason.API_UNREACHABLE, Reason.API_UNKNOWN) and seen.api_down_since:
+            if seen.stale:
+                return "the API server was down when the cluster was last observed"
             return f"the API server has been down for {describe_duration(now - seen.api_down_since)}"
         is_wait = problem.needs_user and problem.reason != Reason.STALLED
         return describe_wait(problem.message, of_step=False) if is_wait else problem.describe()

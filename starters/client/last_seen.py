@@ -1,7 +1,7 @@
 """Tells which of a cluster's stored observations are current and which are stale."""
 
 from dataclasses import dataclass, field
-from datetime import datetime, timedelta
+from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING
 
 from wdrip import names
@@ -50,7 +50,7 @@ def read_memory(bucket: "Bucket", record: ClusterRecord) -> StoredMemory | None:
     # The planners are slow to import.
     from starters.client.missing_verdict import complete_verdict
 
-    return memory.model_copy(update={"memory": complete_verdict(memory, record)})
+    return memory.model_copy(update={"memory": complete_verdict(memory.memory, record, datetime.now(UTC))})
 
 
 def assess_freshness(

@@ -17,6 +17,7 @@ from tests.starters.recoveries import Terminal, answer
 from tests.wdrip.backup_entries import entry
 from tests.wdrip.planning.change.clusters import edit
 from tests.world.change_activities import NEW, OLD
+from wdrip import names
 from wdrip.models.backup.index import Quality
 from wdrip.models.change_state.findings import PreflightFinding
 from wdrip.models.reconcile.attempt import Attempt
@@ -76,6 +77,7 @@ def test_a_rejected_manifest_fails_the_command_and_the_status_until_it_is_mended
             arguments = find_arguments(printed, "wdrip apply", {"FILE": path})[1:]
         assert user.bucket.get(user.world.uploaded_manifests), "only the stage may delete them"
         publish(user, cluster)
+        user.bucket.put(names.memory_key(cluster), user.world.memories[cluster].model_dump_json().encode())
         status.main([cluster, "-o", "json"])
         reasons = json.loads(capsys.readouterr().out)["reasons"]
         assert any("Pod web" in reason for reason in reasons) == bool(rejected)

@@ -125,4 +125,5 @@ def test_an_interrupted_rotation_is_announced_even_after_another_change(world, p
     (problem,) = problems(world, rotated(phase, change=last))
     assert problem.reason == Reason.ROTATION_INTERRUPTED
     assert problem.message.endswith(f"`wdrip certificates rotate c1{flag}`")
-    assert status_of(facts(record=rotated(phase, change=last))).warnings == [problem.message]
+    stored = facts(record=rotated(phase, change=last), memory=observed(problems=(problem,)))
+    assert status_of(stored).reasons[0] == problem.message

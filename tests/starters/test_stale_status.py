@@ -13,7 +13,8 @@ from starters.client.status_models import ClusterHealth
 from starters.view.status import tree
 from starters.view.status_table import status_table
 from tests.starters.statuses import MANAGED, cluster, facts, member, rendered  # noqa: F401
-from tests.world.planes import marked
+from tests.world.planes import marked, plane
+from tests.world.planners import with_verdict
 from wdrip import names
 from wdrip.models.cluster.progress import Progress
 from wdrip.models.cluster.record import Phase
@@ -47,7 +48,7 @@ def healthy(at: datetime, instance: str = "i-1") -> Memory:
 def after_the_masters_deletion(memory: Memory, at: datetime) -> Memory:
     machines: tuple[MachineState, ...] = ()
     lost = ClusterObservation(at=at, api=Health.UNKNOWN, machines=machines, nodes=None, members=None)
-    return refresh_memory(memory, lost)
+    return with_verdict(plane(lost, refresh_memory(memory, lost))).memory
 
 
 def test_deleted_master_is_shown_as_gone():

@@ -23,7 +23,6 @@ from tests.starters.statuses import (
     backups,
     cluster,
     facts,
-    member,
     objects,
     observed,
     record,
@@ -58,6 +57,11 @@ def test_status_of_a_healthy_cluster() -> None:
     assert found.last_backup == found.last_verified_backup
 
 
+_BROKEN_MEMBER = Problem(
+    kind=EventKind.UNHEALTHY, reason="MasterUnhealthy", message="etcd member a1 is not healthy"
+)
+
+
 def _running(**changes: object) -> Progress:
     return Progress(operation="keep", phase=Phase.RUNNING, uid="u1").model_copy(update=changes)
 
@@ -73,7 +77,7 @@ def _running(**changes: object) -> Progress:
         ),
         (facts(), ManagementState(None, detail="is not known"), ClusterHealth.UNHEALTHY, "is not known"),
         (
-            facts(memory=observed(last_members=(member(Health.UNHEALTHY),))),
+            facts(memory=observed(problems=(_BROKEN_MEMBER,))),
             MANAGED,
             ClusterHealth.UNHEALTHY,
             "etcd member .* not healthy",

@@ -1,6 +1,6 @@
 """Periodic checks of a cluster's backups and add-ons, which run between passes."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from datetime import timedelta
 
@@ -16,6 +16,7 @@ with workflow.unsafe.imports_passed_through():
     from wdrip.models.backup.health import BackupDue, BackupHealth
     from wdrip.models.observation.addon import addons_unknown, recovery_unfinished
     from wdrip.models.reconcile.members import Health
+    from wdrip.models.reconcile.problem import Problem
     from wdrip.names import Queue
 from workflows.cluster.managed import ManagedCluster
 from workflows.cluster.recovery.follow_up import retry_unfinished_stages
@@ -41,12 +42,21 @@ async def run_due_checks(cluster: ManagedCluster) -> bool:
     return summarize() != before
 
 
-async def check_between_steps(cluster: ManagedCluster) -> None:
-    """Run the checks that cannot wait until the loop is idle, which may take hours."""
+async def check_backups_during_change(cluster: ManagedCluster) -> None:
+    """Check the backups between the steps of a change, during which the loop may not be idle for hours."""
     if cluster.record.stage_kind is not None and not cluster.state.record_unsaved:
         await _check_backups(cluster)
+
+
+async def check_addons_after_step(cluster: ManagedCluster, problems: Sequence[Problem]) -> None:
+    """Check the add-ons while the machines of a recovered cluster are added, which may take an hour.
+
+    problems: those before the step. The check takes a while, so it must not delay the repair of another one.
+    """
+    state = cluster.state.reconcile
+    reasons = {problem.reason for problem in problems if problem.is_unhealthy}
     # The unfinished stages of a recovery are retried only while the loop is idle.
-    if cluster.state.reconcile.unfinished is None:
+    if state.addons and reasons == {state.addons.reason} and state.unfinished is None:
         await _check_addons(cluster)
 
 

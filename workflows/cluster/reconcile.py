@@ -87,7 +87,7 @@ class Reconciler:
         # Write a requested scale only after a recovery's sizes, which would otherwise overwrite it.
         if not sizes_failure:
             await self._write_requested_replicas()
-        await health_checks.check_between_steps(cluster)
+        await health_checks.check_backups_during_change(cluster)
         changes.ensure_rehearsal(cluster)
 
         change_before, reclaims_before = cluster.record.change, self.reclaims.begun
@@ -107,6 +107,8 @@ class Reconciler:
                 await self._steps.run(decision, result, sizes_failure)
                 if decision.step.traits.destructive:
                     cluster.begin_revision()
+                if not interrupted():
+                    await health_checks.check_addons_after_step(cluster, result.problems)
             return
         await self._do_housekeeping_and_wait(result, decision, save_failure, interrupted)
 

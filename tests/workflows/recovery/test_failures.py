@@ -14,6 +14,8 @@ from tests.workflows.recovery.helpers import (
     until_recovery_ends,
 )
 from tests.workflows.recovery.snapshots import AFTER_THE_SWITCH, snapshot
+from tests.world.examples import example_config
+from tests.world.existing import add_running_cluster
 from tests.world.machines import ZONES
 from tests.world.stage import Stage
 from tests.world.world import Fault
@@ -25,6 +27,7 @@ from wdrip.models.cluster.record import Phase
 from wdrip.models.reconcile.attempt import Outcome
 from wdrip.planning.create.addons import report_healthy, report_unhealthy
 from workflows.cluster.state import MachinesToRetire
+from workflows.cluster.workflow import Cluster
 
 
 async def test_rolled_back_recovery_is_reported_and_leaves_the_sizes_alone(stage: Stage) -> None:
@@ -109,6 +112,17 @@ async def test_unhealthy_add_ons_are_reported_without_a_rollback_and_checked_unt
     await stage.until_seen("healthy", lambda: bool(statuses) and statuses[-1].addons == report_healthy())
     assert statuses[0].addons == unhealthy
     assert stage.world.looks.count("check_addons") == 2
+
+
+async def test_add_ons_are_checked_again_before_all_machines_are_back(stage: Stage) -> None:
+    world = stage.world
+    state = add_running_cluster(world, example_config(stage.name))
+    state.reconcile.addons = report_unhealthy(["Deployment coredns: no pod is Ready"])
+    world.cluster.scale(3)
+    world.fail("join_etcd", Fault.HANGS)
+    await stage.client.start_workflow(Cluster.run, state, id=stage.name, task_queue=stage.name)
+    await stage.until_called("join_etcd")
+    assert world.memories[stage.name].memory.is_healthy
 
 
 async def test_old_machines_stay_while_the_recovered_cluster_cannot_be_backed_up(stage: Stage) -> None:

@@ -12,7 +12,7 @@ from wdrip.models.reconcile.attempt import GROWTH_RETENTION, MAX_ATTEMPTS, RETEN
 from wdrip.models.reconcile.dependents import Dependents
 from wdrip.models.reconcile.load import MasterLoad
 from wdrip.models.reconcile.local_data import LocalVolume, NodeData
-from wdrip.models.reconcile.machine import KnownMachine
+from wdrip.models.reconcile.machine import KnownMachine, Steps
 from wdrip.models.reconcile.members import EtcdMember
 from wdrip.models.reconcile.network_check import NetworkCheck
 from wdrip.models.reconcile.pause import Pause
@@ -181,9 +181,11 @@ class Memory(WorkflowState):
 
     def forget(self, is_obsolete: Callable[[Attempt], bool]) -> "Memory":
         """Return the memory as if these attempts had not been made, in the log and in the records."""
-        subjects = {attempt.subject for attempt in self.attempts if is_obsolete(attempt)}
-        if not subjects:
+        obsolete = [attempt for attempt in self.attempts if is_obsolete(attempt)]
+        if not obsolete:
             return self
+        # A record may know more than the log, so it is rebuilt only if such an attempt has changed it.
+        subjects = {attempt.subject for attempt in obsolete if Steps().after(attempt) != Steps()}
         attempts = tuple(attempt for attempt in self.attempts if not is_obsolete(attempt))
         machines = {
             id_: known.model_copy(

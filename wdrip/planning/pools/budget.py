@@ -19,8 +19,8 @@ def _find_limit(context: PoolContext) -> int:
         # The pool gives no machine back until its spec is accepted, so each launch needs its own spare Node.
         return max(len(context.facts.spare_nodes), 1)
     if context.is_shrink_requested:
-        # The drains may be blocked for days. Meanwhile, each machine that stays may move to a disk's zone.
-        return (context.memory.ordered_removals or 0) + context.pool.desired
+        # The machines above the size are leaving, and their drains may be blocked for days.
+        return context.surplus + 1
     max_surge, _ = context.limits
     return max(max_surge, 1)
 

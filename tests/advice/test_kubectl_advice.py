@@ -15,6 +15,7 @@ from tests.world.adversarial.neighbours.history import Finalizers
 from tests.world.adversarial.neighbours.pods import Storage, Workload
 from tests.world.adversarial.workloads.history import DeletesNode, WorkloadStage
 from wdrip import names
+from wdrip.models.api.conditions import Reason
 from wdrip.models.reconcile.decision import Wait
 from wdrip.models.reconcile.step_kind import StepKind
 
@@ -50,7 +51,9 @@ def await_advice(stage: WorkloadStage, command: str) -> str:
         loop = stage.loop
         shown = [alert.problem for alert in loop.stalls.alerts.open if alert.announced]
         shown += [loop.decision] if isinstance(loop.decision, Wait) else []
-        messages = (one.message for one in (*shown, *loop.memory.problems))
+        # The advice on differing data is complete only once the next pass has read the volumes.
+        stored = (one for one in loop.memory.problems if one.reason != Reason.DATA_DIFFERS)
+        messages = (one.message for one in (*shown, *stored))
         return next((message for message in messages if re.search(f"`{command}", message)), "")
 
     stage.loop.turn()

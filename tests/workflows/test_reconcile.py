@@ -106,7 +106,7 @@ async def test_status_reports_every_attempt_once(stage: Stage) -> None:
     async with asyncio.timeout(ENOUGH_SECONDS):
         while reported() != len(await stage.operations()):
             await asyncio.sleep(POLL_SECONDS)
-    assert any(isinstance(status.masters, Act) for status in stage.world.statuses)
+    assert any(isinstance(status.plan.masters, Act) for status in stage.world.statuses)
 
 
 async def test_changed_target_takes_effect_after_the_running_step(stage: Stage) -> None:

@@ -23,6 +23,7 @@ from wdrip.models.observation.pools import ScalingDecision
 from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.facts.symptoms import refresh_memory
 from wdrip.planning.pools.autoscaler.plan import plan_autoscaling
+from wdrip.planning.reconcile.decide import decide
 
 
 @pytest.fixture(autouse=True)
@@ -235,7 +236,8 @@ def test_pool_status_reports_an_unreachable_bucket(
     observed = observe_once(cloud, run, record)
     unreachable = observed.observation.model_copy(update={"bucket_reachable": False})
     observed = observed.model_copy(update={"observation": unreachable})
-    task = StatusTask(record=record, observed=observed, memory=Memory(), plan=settled_plan())
+    plan = decide(observed, Memory(), record.config, record=record)
+    task = StatusTask(record=record, observed=observed, memory=Memory(), plan=plan)
     run(partial(write_status, cloud.clients(), task))
     status = cloud.api.pools["p"]["status"]
     assert (status["phase"], status["conditions"][0]["reason"]) == ("Waiting", "BucketSilent")

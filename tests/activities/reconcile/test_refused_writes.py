@@ -133,9 +133,9 @@ def test_refused_master_set_does_not_stop_the_pools_from_being_recreated():
     assert list(api.pools) == ["p"]
 
 
-@pytest.mark.parametrize(("reason", "serious"), [("AdmissionBlocks", True), ("AddOnsNotReady", False)])
-def test_unhealthy_add_ons_after_a_recovery_are_a_blocker(cloud, run, record, reason, serious):
+@pytest.mark.parametrize("reason", ["AdmissionBlocks", "AddOnsNotReady"])
+def test_unhealthy_add_ons_after_a_recovery_are_a_blocker(cloud, run, record, reason):
     access, left = CloudAccess(cloud.clients()), AddonHealth(ok=False, reason=reason, message="left")
     run(partial(reconcile, access, PassTask(cluster=record.key, addons=left)))
     (blocker,) = access.memory(record.key).memory.problems
-    assert (blocker.message, blocker.is_unhealthy) == ("left", serious)
+    assert (blocker.message, blocker.is_unhealthy) == ("left", True)

@@ -256,7 +256,8 @@ def test_the_packages_that_an_upgrade_lacks_are_built(user, clients, running):
 def test_a_deleted_package_of_an_upgrade_is_built_again(user, clients, monkeypatch, tmp_path, deleted, check):
     record = record_of(user, build(user, "1.36.8"))
     build(user, "1.37.3")
-    user.bucket.put(names.cluster_key(record.name), record.model_dump_json(by_alias=True).encode())
+    signing = clients.bucket(record.provider)
+    signing.put(names.cluster_key(record.name), record.model_dump_json(by_alias=True).encode())
     user.bucket.delete(find_upload(user, deleted).key)
 
     def run_check() -> None:

@@ -21,6 +21,7 @@ from tests.world.examples import example_config
 from tests.world.existing import add_running_cluster
 from tests.world.stage import Stage
 from tests.world.world import Fault
+from wdrip import names
 from wdrip.models.backup.index import Quality
 from wdrip.models.reconcile.members import Health
 from wdrip.models.recovery.plan import RECOVERED_FROM, RecoverRequest
@@ -277,11 +278,13 @@ def test_the_masters_of_a_source_that_is_paused_as_advised_stay_stopped(user, st
 
 
 def test_a_failed_full_drill_is_repeated(user, cluster, capsys):
+    clients, key = ConfiguredClients(os.environ), names.cluster_key(cluster)
+    # A worker ignores a record that is not signed.
+    clients.bucket(user.provider.key).put(key, user.bucket.get(key))
+
     def store_reports():
         while user.world.sandboxes.reports:
-            FullDrillStages(ConfiguredClients(os.environ)).report_full_drill(
-                user.world.sandboxes.reports.pop(0)
-            )
+            FullDrillStages(clients).report_full_drill(user.world.sandboxes.reports.pop(0))
 
     machines, user.world.bad_backups = set(user.world.machines), {NEWEST}
     assert main(["backup", "verify", cluster, "--full"]) == 1

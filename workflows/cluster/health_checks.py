@@ -63,17 +63,12 @@ async def check_addons_after_step(cluster: ManagedCluster, problems: Sequence[Pr
 async def check_backups_until(cluster: ManagedCluster, has_ended: Callable[[], bool]) -> bool:
     """Check the backups during a step, which may last a day. Return True as soon as their health changes."""
     state, started = cluster.state.reconcile, workflow.now()
-
-    def has_news() -> bool:
-        # A new backup resets `backups_seen`.
-        return has_ended() or state.backups_seen != seen
-
     while True:
-        seen = state.backups_seen
-        due = (seen or started) + _find_backup_interval(cluster)
+        # A new backup does not end the wait: a check for each would multiply the history of a long drain.
+        due = (state.backups_seen or started) + _find_backup_interval(cluster)
         with suppress(TimeoutError):
             timeout = max(due - workflow.now(), _UNHEALTHY_INTERVAL)
-            await workflow.wait_condition(has_news, timeout=timeout, timeout_summary="Check the backups")
+            await workflow.wait_condition(has_ended, timeout=timeout, timeout_summary="Check the backups")
         if has_ended():
             return False
         before = state.backups and state.backups.problems

@@ -17,7 +17,7 @@ class Denial(StrEnum):
     PERMISSION = "permission"
     """The credentials are valid, but lack a permission."""
     ACCOUNT = "account"
-    """The account owes money, or its balance is too low."""
+    """The account has an overdue payment, or its balance is too low."""
 
 
 class WdripError(Exception):

@@ -25,6 +25,8 @@ class WdripError(Exception):
 
     denial: Denial | None = None
     """Set if the cloud has denied a request. Such a failure says nothing about a machine or a spec."""
+    refused_by: object = None
+    """See `wdrip.models.base.refusal.with_refusal`."""
 
     def denied(self, denial: Denial | None) -> Self:
         self.denial = denial

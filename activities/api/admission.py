@@ -5,10 +5,10 @@ from contextlib import contextmanager
 from functools import partial
 
 from activities.support.parallel import run_parallel
-from wdrip.clients.errors import extract_refusal
 from wdrip.clients.kubernetes.api import NODES, SYSTEM, ClusterApi
 from wdrip.clients.kubernetes.transport import Json
 from wdrip.errors import PermanentError, TemporaryError, WdripError
+from wdrip.models.base.refusal import extract_refusal, with_refusal
 from wdrip.models.observation.addon import AddonHealth
 from wdrip.models.observation.workload import PodState
 from wdrip.planning.recovery.admission import (
@@ -92,8 +92,8 @@ def would_refuse_pods(api: ClusterApi, daemon_set: str) -> bool:
     return False
 
 
-def why_pods_cannot_move(api: ClusterApi, pods: Iterable[PodState]) -> str:
-    """Name a webhook that is down, and would block the replacements of these pods; empty if there is none.
+def require_recreatable(api: ClusterApi, pods: Iterable[PodState]) -> None:
+    """Raise PermanentError if a webhook is down, and would block the replacements of these pods.
 
     A denial does not count: a rule may refuse the dry run's pod, and admit the real ones.
     """
@@ -101,8 +101,8 @@ def why_pods_cannot_move(api: ClusterApi, pods: Iterable[PodState]) -> str:
     probes = [partial(_probe_pod, api, *entry) for entry in list(labels_by_namespace.items())[:_MAX_SERVICES]]
     for refused in run_parallel(probes, _MAX_SERVICES):
         if refused and refused.refusal.unreachable:
-            return refused.refusal.describe(f"its pods in {refused.namespace} could not be recreated: ")
-    return ""
+            message = refused.refusal.describe(f"its pods in {refused.namespace} could not be recreated: ")
+            raise with_refusal(PermanentError(message), refused.refusal)
 
 
 def _list_host_network_namespaces(api: ClusterApi) -> set[str]:

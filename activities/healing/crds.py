@@ -10,11 +10,11 @@ from activities.runtime.step_activity import StepCall, attempt_activity
 from activities.store.index import read_stored_objects
 from activities.support.clients import Clients
 from activities.support.waiting import Pending, wait_for
-from wdrip.clients.errors import extract_refusal
 from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.errors import PermanentError, WdripError
 from wdrip.models.api import definitions, resources
 from wdrip.models.api.stored_objects import StoredObjects
+from wdrip.models.base.refusal import extract_refusal
 from wdrip.models.base.text import singular_or_plural
 from wdrip.models.observation.cluster import CrdState
 

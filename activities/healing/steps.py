@@ -41,11 +41,11 @@ from activities.support.clients import Clients
 from activities.tasks import NodeTask, StepResult
 from wdrip import names
 from wdrip.clients.ecs import EcsClient
-from wdrip.clients.errors import extract_refusal
 from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.clients.kubernetes.objects.custom_resources import node_pool_state
 from wdrip.errors import PermanentError, TemporaryError, WdripError
 from wdrip.models.api.node_pool import DrainPolicy, NodePoolSpec
+from wdrip.models.base.refusal import extract_refusal
 from wdrip.models.cluster.digests import tag_with_new_disk
 from wdrip.models.observation.cluster import MachineState
 from wdrip.models.reconcile.attempt import Outcome
@@ -99,7 +99,8 @@ class MachineSteps:
         # Omit the advice for pools that `result.message` has: healing continues even if pods are left.
         left = result.remaining or result.message
         detail = result.refusal.describe("pods were left on the Node: ") if result.refusal else left
-        return StepResult(attempts=(make_attempt(task, outcome, detail, blocked_by=blocked_by),))
+        attempt = make_attempt(task, outcome, detail, refusal=result.refusal, blocked_by=blocked_by)
+        return StepResult(attempts=(attempt,))
 
     @attempt_activity
     def uncordon(self, task: StepCall) -> None:

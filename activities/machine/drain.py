@@ -19,7 +19,7 @@ from wdrip.clients.kubernetes.objects.nodes import node_state
 from wdrip.clients.kubernetes.objects.pods import budget_state, pod_state
 from wdrip.errors import PermanentError, UnreachableError, WdripError
 from wdrip.models.api.node_pool import DrainPolicy
-from wdrip.models.base.refusal import find_refusal
+from wdrip.models.base.refusal import extract_refusal, with_refusal
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.observation.pools import EvictedWorkloads, UnreadyWorkload
 from wdrip.models.observation.workload import BudgetState, PodState
@@ -109,8 +109,8 @@ def _evict_pods(
     for pod in pods:
         # One eviction can block for as long as a hanging admission webhook.
         activity.heartbeat(heartbeat)
-        if why := api.evict(pod.namespace, pod.name):
-            rejected[pod.full_name] = Rejection(why, find_refusal(why))
+        if error := api.evict(pod.namespace, pod.name):
+            rejected[pod.full_name] = Rejection(str(error), extract_refusal(error))
         if datetime.now(UTC) >= until:
             break
     return rejected
@@ -124,7 +124,7 @@ def _delete_pods(api: ClusterApi, pods: Iterable[PodState], heartbeat: WaitHeart
         try:
             api.delete_pod(pod.namespace, pod.name)
         except PermanentError as error:
-            rejected[pod.full_name] = Rejection(str(error), find_refusal(str(error)))
+            rejected[pod.full_name] = Rejection(str(error), extract_refusal(error))
     return rejected
 
 
@@ -163,7 +163,7 @@ def _await_detach(api: ClusterApi, node: str) -> str:
     until = since + DETACH_DEADLINE
     while (state := api.node(node)) is not None and state.volumes_attached:
         pods = read_pods(api, node, cached=True)
-        if not count_attached_volumes(state, () if isinstance(pods, str) else pods):
+        if not count_attached_volumes(state, () if isinstance(pods, WdripError) else pods):
             break
         seen = f"still attached: {abbreviate_list(state.volumes_attached, _MAX_NAMED_VOLUMES)}"
         if datetime.now(UTC) >= until:
@@ -185,8 +185,8 @@ def _plan_round(
     """Read the Node's pods and plan the next evictions, except of `keep`. Give up if the listing fails."""
     state = api.node(node)
     pods = read_pods(api, node)
-    if isinstance(pods, str):
-        return DrainRound(DrainOutcome.GAVE_UP, message=pods, refusal=find_refusal(pods))
+    if isinstance(pods, WdripError):
+        return DrainRound(DrainOutcome.GAVE_UP, message=str(pods), refusal=extract_refusal(pods))
     return plan_drain(
         [pod for pod in pods if pod.full_name not in keep],
         _read_budgets(api),
@@ -198,8 +198,8 @@ def _plan_round(
     )
 
 
-def read_pods(api: ClusterApi, node: str, *, cached: bool = False) -> list[PodState] | str:
-    """Return the Node's pods, or the error message if a healthy API server keeps failing to list them.
+def read_pods(api: ClusterApi, node: str, *, cached: bool = False) -> list[PodState] | WdripError:
+    """Return the Node's pods, or the error if a healthy API server keeps failing to list them.
 
     The error is not raised, because all other steps would wait while Temporal retries this one.
     """
@@ -209,10 +209,10 @@ def read_pods(api: ClusterApi, node: str, *, cached: bool = False) -> list[PodSt
         except WdripError as error:
             # Raises if the server is down.
             api.check_health()
-            failure = str(error)
+            failure = error
         if tries < _LIST_TRIES:
             pause(ROUND_SECONDS)
-    return f"its pods could not be listed: {failure}"
+    return with_refusal(PermanentError(f"its pods could not be listed: {failure}"), extract_refusal(failure))
 
 
 def _read_budgets(api: ClusterApi) -> list[BudgetState]:

@@ -130,7 +130,7 @@ def list_pods_with_data(api: ClusterApi, node: str) -> list[str]:
     if not data.unknown:
         return [pod for volume in data.volumes for pod in volume.pods]
     pods = read_pods(api, node)
-    if isinstance(pods, str):
+    if isinstance(pods, WdripError):
         return []
     return [pod.full_name for pod in pods if pod.claims or find_directories([pod], ())]
 

@@ -18,6 +18,7 @@ from wdrip.clients.ecs_assistant import CommandResult
 from wdrip.clients.errors import CredentialsError, ForbiddenError, QuotaExceededError, ThrottledError
 from wdrip.errors import InvalidInput, PermanentError, TemporaryError, UnresponsiveError, WdripError
 from wdrip.models.base.log_reference import QUOTE_BYTES, append_log_reference
+from wdrip.models.base.refusal import find_refusal, with_refusal
 from wdrip.models.base.text import truncate_bytes
 from wdrip.models.package import AddonEntry, PackageEntry
 from wdrip.nodes.launcher import ExitCode, NodeOperation, launch
@@ -128,12 +129,15 @@ def _script_error(operation: NodeOperation, instance_id: str, exit_code: int, lo
     if exit_code in _TRANSFERS:
         return TemporaryError(f"{subject}: {_TRANSFERS[exit_code]} failed: {log_tail(log)}")
     problem = _EXPLANATIONS.get(exit_code, f"failed with exit code {exit_code}")
+    reason = failure_reason(log)
     if exit_code == ExitCode.PACKAGE_CORRUPTED and operation.if_corrupted:
         # The log adds only a hash. Without it, the remedy is at the end, which survives truncation.
         message = f"{subject}: {problem}; {operation.if_corrupted}"
     else:
-        message = ": ".join(filter(None, (subject, problem, failure_reason(log))))
-    return ScriptFailedError(with_stored_log(message, operation.name, log))
+        message = ": ".join(filter(None, (subject, problem, reason)))
+    return with_refusal(
+        ScriptFailedError(with_stored_log(message, operation.name, log)), find_refusal(reason)
+    )
 
 
 def with_package_remedy(

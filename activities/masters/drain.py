@@ -21,6 +21,7 @@ from activities.support.waiting import WaitHeartbeat, pause
 from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.errors import PermanentError
 from wdrip.models.api.node_pool import DrainPolicy
+from wdrip.models.base.refusal import with_refusal
 from wdrip.models.observation.cluster import MachineState
 from wdrip.models.observation.workload import Workload
 from wdrip.models.reconcile.decision import Target
@@ -69,7 +70,7 @@ def drain_working_master(
             plan = replace(plan, blocker=f"a workload has no Ready replica outside the Node {node}")
             continue
         if result.outcome is not DrainOutcome.EMPTY:
-            raise PermanentError(describe_blocked(result))
+            raise with_refusal(PermanentError(describe_blocked(result)), result.refusal)
         _await_ready(api, workload, expected, policy)
         # `plan.keep` has the pods that had to stay until the others were Ready. They need another round.
         if not plan.keep:

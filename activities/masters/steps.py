@@ -27,10 +27,10 @@ from activities.support.waiting import Pending, wait_for
 from activities.tasks import NodeTask, ScaleTask, StepResult
 from wdrip import names
 from wdrip.clients.ecs import EcsClient
-from wdrip.clients.errors import extract_refusal
 from wdrip.clients.kubernetes.api import SYSTEM
 from wdrip.clients.kubernetes.objects.addons import addon_pod, deployment_addon
 from wdrip.errors import PermanentError, TemporaryError, WdripError
+from wdrip.models.base.refusal import extract_refusal
 from wdrip.models.cluster.digests import DesiredSpecs
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.reconcile.attempt import Attempt, Outcome

@@ -4,9 +4,9 @@ from typing import Any
 
 import yaml
 
-from wdrip.clients.errors import extract_refusal
 from wdrip.clients.kubernetes.api import SYSTEM, ClusterApi
 from wdrip.errors import WdripError
+from wdrip.models.base.refusal import extract_refusal
 from wdrip.nodes.secret_files import BOOTSTRAP_GROUP
 
 KUBEADM_CONFIG, KUBELET_CONFIG = "kubeadm-config", "kubelet-config"

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 
-from activities.api.admission import why_pods_cannot_move
+from activities.api.admission import require_recreatable
 from activities.api.session import cluster_api
 from activities.machine.consent import MachineHeldError, check_local_volumes, list_local_claims
 from activities.machine.drain import (
@@ -32,11 +32,12 @@ from activities.support import clock
 from activities.support.clients import Clients
 from activities.support.waiting import pause
 from wdrip.clients.ecs import EcsClient
-from wdrip.clients.errors import SUBSCRIPTION_REMEDY, extract_refusal
+from wdrip.clients.errors import SUBSCRIPTION_REMEDY
 from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.clients.kubernetes.objects.fields import get_map
 from wdrip.clients.kubernetes.objects.nodes import node_state
 from wdrip.errors import InvalidInput, PermanentError, TakenOverError, TemporaryError, WdripError
+from wdrip.models.base.refusal import extract_refusal
 from wdrip.models.cluster.digests import reserves_resources
 from wdrip.models.observation.cluster import ClusterObservation, MachineState, NodePoolState
 from wdrip.models.observation.workload import INSTANCE_TYPE, SCALE_DOWN_DISABLED, NodeCapacity, Workload
@@ -203,7 +204,8 @@ class _Removal:
         if (is_scale_down or target.spare) and (
             unsafe := _cordon_and_check_pods(api, node.name, autoscaled=autoscaled)
         ):
-            return DrainRound(DrainOutcome.GAVE_UP, message=f"it was not removed: {unsafe}")
+            refusal = extract_refusal(unsafe) if isinstance(unsafe, WdripError) else None
+            return DrainRound(DrainOutcome.GAVE_UP, message=f"it was not removed: {unsafe}", refusal=refusal)
         if self._replacement:
             carry_over(api, node.name, self._replacement)
         # `batch.keep` has pods that stay for now, such as a last Ready replica. They must still get requests.
@@ -245,7 +247,15 @@ class _Removal:
         instance_id, kept_pods = self.machine.instance_id, self.batch.keep
         if last_round.outcome is DrainOutcome.GAVE_UP:
             budget = last_round.blocked[0].budget if last_round.blocked else ""
-            return self._abandon(self._attempt(Outcome.FAILED, last_round.message, blocked_by=budget))
+            failed = make_attempt(
+                self.task,
+                Outcome.FAILED,
+                last_round.message,
+                subject=instance_id,
+                refusal=last_round.refusal,
+                blocked_by=budget,
+            )
+            return self._abandon(failed)
         if last_round.outcome is DrainOutcome.FORCED and (kept_pods or not self._spares_last_replicas()):
             why = "its drain timed out, but it was not deleted: it runs a workload's last Ready replica"
             return self._abandon(keep_for_workloads(self.task, instance_id, why))
@@ -303,13 +313,9 @@ class _Removal:
                 undo_carry_over(self.api, self.machine.node_name, self._replacement)
         return attempt
 
-    def _attempt(
-        self, outcome: Outcome, detail: str, *, blocked_by: str = "", vacated_zone: str = ""
-    ) -> Attempt:
+    def _attempt(self, outcome: Outcome, detail: str, *, vacated_zone: str = "") -> Attempt:
         subject = self.machine.instance_id
-        return make_attempt(
-            self.task, outcome, detail, subject=subject, blocked_by=blocked_by, vacated_zone=vacated_zone
-        )
+        return make_attempt(self.task, outcome, detail, subject=subject, vacated_zone=vacated_zone)
 
 
 def _recheck_removals(clients: Clients, task: StepCall, api: ClusterApi) -> tuple[str, ...]:
@@ -334,24 +340,24 @@ def _require_movable_pods(api: ClusterApi, node: str) -> None:
 
     The check of a new machine misses that: it uses a static pod, which bypasses admission webhooks.
     """
-    pods = read_pods(api, node, cached=True)  # An error message if listing fails; the check is then skipped.
-    if not isinstance(pods, str) and (why := why_pods_cannot_move(api, filter(needs_eviction, pods))):
-        raise PermanentError(why)
+    # The check is skipped if the pods cannot be listed.
+    if not isinstance(pods := read_pods(api, node, cached=True), WdripError):
+        require_recreatable(api, filter(needs_eviction, pods))
 
 
 def _is_scale_down_disabled(api: ClusterApi, node: str) -> bool:
     return get_map(api.node_object(node) or {}, "metadata", "annotations").get(SCALE_DOWN_DISABLED) == "true"
 
 
-def _cordon_and_check_pods(api: ClusterApi, node: str, *, autoscaled: bool) -> str:
+def _cordon_and_check_pods(api: ClusterApi, node: str, *, autoscaled: bool) -> str | WdripError:
     """Cordon the Node, and return why wdrip must not drain it unasked; empty if it may.
 
     The planner decided from cached data, and pods may have arrived since. The cordon stops further ones.
     """
     api.set_unschedulable(node, True)
     pods = read_pods(api, node)
-    if isinstance(pods, str):
-        return pods  # The message that says why they could not be listed.
+    if isinstance(pods, WdripError):
+        return pods
     if why_unsafe := why_unsafe_to_evict(pods, autoscaled=autoscaled):
         return why_unsafe
     if not any(map(needs_eviction, pods)):

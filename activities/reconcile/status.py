@@ -15,7 +15,7 @@ from activities.api.session import cluster_api
 from activities.machine.drain import write_evicted
 from activities.machine.node_labels import mark_outdated, rejoin_load_balancers, update_node
 from activities.support.clients import Clients
-from wdrip.clients.errors import ConflictError, extract_refusal
+from wdrip.clients.errors import ConflictError
 from wdrip.clients.kubernetes.api import MASTER_SETS, NODE_POOLS, ClusterApi
 from wdrip.clients.kubernetes.objects.pods import budget_state, pod_state
 from wdrip.clients.kubernetes.transport import Json
@@ -25,6 +25,7 @@ from wdrip.models.api.conditions import Condition
 from wdrip.models.api.definitions import REVISION
 from wdrip.models.api.resources import API_VERSION, MASTER_SET_NAME, POOL_FINALIZER
 from wdrip.models.backup.health import BackupHealth
+from wdrip.models.base.refusal import extract_refusal
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.events.event import Event
 from wdrip.models.observation.addon import AddonHealth

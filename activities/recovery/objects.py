@@ -19,11 +19,11 @@ from activities.store.records import read_record
 from activities.support.clients import ActivityGroup
 from activities.tasks import SizesTask
 from wdrip import names
-from wdrip.clients.errors import extract_refusal
 from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.errors import WdripError
 from wdrip.models.api.resources import restored_manifest
 from wdrip.models.api.stored_objects import StoredObject, StoredObjects
+from wdrip.models.base.refusal import extract_refusal
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.planning.create.addons import DNS, PROXY, replace_images
 from wdrip.planning.recovery.sizes import SizeChanges, plan_sizes

@@ -16,10 +16,10 @@ from activities.support.clients import ActivityGroup
 from activities.support.parallel import run_parallel
 from activities.support.waiting import Pending, wait_for
 from wdrip import names
-from wdrip.clients.errors import extract_refusal
 from wdrip.clients.kubernetes.api import SYSTEM, ClusterApi
 from wdrip.clients.kubernetes.objects.nodes import lease_renewal
 from wdrip.errors import PermanentError, TemporaryError, WdripError
+from wdrip.models.base.refusal import extract_refusal
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.base.version import minor
 from wdrip.models.cluster.record import ClusterRecord

@@ -15,9 +15,9 @@ from activities.support.parallel import run_parallel
 from activities.support.waiting import Pending, wait_for
 from activities.tasks import NodeTask, StepResult
 from wdrip import names
-from wdrip.clients.errors import extract_refusal
 from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.errors import PermanentError, TemporaryError
+from wdrip.models.base.refusal import extract_refusal
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import NodeState
 from wdrip.nodes import operations

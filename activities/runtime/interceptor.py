@@ -30,11 +30,11 @@ from wdrip.errors import (
     TakenOverError,
     TemporaryError,
     WdripError,
-    find_denial,
 )
-from wdrip.models.base.refusal import find_refusal
+from wdrip.models.base.refusal import extract_refusal
 from wdrip.models.base.text import truncate
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord
+from wdrip.models.reconcile.cause import Cause
 
 _log = logging.getLogger(__name__)
 
@@ -85,9 +85,11 @@ class _Inbound(ActivityInboundInterceptor):
             failure = translate(error)
             _log.warning("%s of %s failed: %s", info.activity_type, info.workflow_id, failure.message)
             # Replace the cause: Temporal would write all of its text to the history. The details of a failure
-            # are public, so the denial travels here. See `workflows.common.failures.find_cause`.
-            denial = find_denial(error)
-            raise failure from (ApplicationError(denial.value, type=failures.DENIED) if denial else None)
+            # are public, so the typed cause travels here. See `workflows.common.failures.find_cause`.
+            cause = Cause.from_error(error)
+            is_typed = cause.refusal or cause.denial
+            typed = cause.model_dump_json(include={"refusal", "denial"})
+            raise failure from (ApplicationError(typed, type=failures.CAUSE) if is_typed else None)
         except TemporalError:
             raise
         except Exception as error:  # noqa: BLE001 - whatever it is, its text must not grow the history
@@ -153,7 +155,7 @@ def translate(error: WdripError) -> ApplicationError:
         )
     if isinstance(error, PermanentError):
         failure_type = _FAILURE_TYPES.get(type(error), failures.PERMANENT)
-        detail = failures.PermanentDetail(refused=find_refusal(str(error)) is not None)
+        detail = failures.PermanentDetail(refused=extract_refusal(error) is not None)
         return ApplicationError(message, detail, type=failure_type, non_retryable=True, category=_BENIGN)
     retry_after = error.retry_after if isinstance(error, TemporaryError) else None
     delay = None if retry_after is None else timedelta(seconds=retry_after)

@@ -12,8 +12,9 @@ from activities.store.records import read_record
 from activities.support import clock
 from activities.support.clients import Clients
 from activities.tasks import StepResult, StepTask
-from wdrip.clients.errors import QuotaExceededError, extract_refusal
+from wdrip.clients.errors import QuotaExceededError
 from wdrip.errors import OutdatedError, PermanentError, StalledError, WdripError
+from wdrip.models.base.refusal import Refusal, extract_refusal
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord
 from wdrip.models.reconcile.attempt import Attempt, Outcome
 from wdrip.models.reconcile.cause import Cause
@@ -108,6 +109,7 @@ def make_attempt(
     *,
     subject: str | None = None,
     group: str | None = None,
+    refusal: Refusal | None = None,
     blocked_by: str = "",
     not_deletable: bool = False,
     only_in: str = "",
@@ -125,7 +127,7 @@ def make_attempt(
         finished=clock.now(),
         outcome=outcome,
         detail=str(detail),
-        cause=Cause.from_error(detail) if detail else Cause(),
+        cause=Cause.from_error(detail, refusal) if detail else Cause(),
         blocked_by=blocked_by,
         not_deletable=not_deletable,
         over_quota=isinstance(detail, QuotaExceededError),

@@ -9,6 +9,7 @@ from temporalio import activity
 from temporalio.exceptions import CancelledError
 
 from wdrip.errors import Denial, PermanentError, UnresponsiveError, WdripError, find_denial
+from wdrip.models.base.refusal import Refusal, extract_refusal, with_refusal
 
 FIRST_INTERVAL = 0.3
 SHORT_INTERVAL = 0.1
@@ -40,11 +41,12 @@ class Pending(BaseModel):
     unresponsive: bool = Field(default=False, exclude=True)
     """True while a machine does not start, or takes no commands."""
     denial: Denial | None = Field(default=None, exclude=True)
+    refusal: Refusal | None = Field(default=None, exclude=True)
 
     @classmethod
     def after(cls, error: WdripError) -> Self:
         """Continue the wait although the probe has failed."""
-        return cls(seen=str(error), denial=find_denial(error))
+        return cls(seen=str(error), denial=find_denial(error), refusal=extract_refusal(error))
 
 
 def deadline() -> datetime:
@@ -60,7 +62,8 @@ def check_deadline(what: str, pending: Pending, remedy: str) -> None:
     if now >= deadline():
         waited = timedelta(seconds=int((now - activity.info().scheduled_time).total_seconds()))
         error = UnresponsiveError if pending.unresponsive else PermanentError
-        raise error(f"waited {waited} for {what}; last seen: {pending.seen}; {remedy}").denied(pending.denial)
+        message = f"waited {waited} for {what}; last seen: {pending.seen}; {remedy}"
+        raise with_refusal(error(message).denied(pending.denial), pending.refusal)
 
 
 def wait_for(what: str, probe: Callable[[], Result | Pending], remedy: str) -> Result:

@@ -318,10 +318,9 @@ class ScriptedApi(MemoryApi):
             ]
         return item is not None
 
-    def evict(self, namespace: str, pod: str) -> str:
+    def evict(self, namespace: str, pod: str) -> None:
         self.changes.append(("evict", f"{namespace}/{pod}"))
         self.pods = [item for item in self.pods if item["metadata"]["name"] != pod]
-        return ""
 
     def delete_node(self, name: str) -> None:
         self.changes.append(("delete node", name))

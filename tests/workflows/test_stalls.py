@@ -16,6 +16,7 @@ from tests.world.world import Fault
 from wdrip.errors import Denial, PermanentError
 from wdrip.models.api.conditions import Reason
 from wdrip.models.backup.health import BackupHealth
+from wdrip.models.base.refusal import Refusal, RefuserKind, with_refusal
 from wdrip.models.events.alerts import PATIENCE
 from wdrip.models.reconcile.step_kind import StepKind
 from workflows.cluster.workflow import Cluster
@@ -85,9 +86,11 @@ async def test_a_late_delta_that_arrives_pages_nobody(stage: Stage, hook: Hook) 
     assert hook.events() == []
 
 
-async def test_a_denial_reaches_the_attempt_when_the_whole_activity_fails(stage: Stage, monkeypatch) -> None:
+async def test_the_cause_reaches_the_attempt_when_the_whole_activity_fails(stage: Stage, monkeypatch) -> None:
+    refusal = Refusal(RefuserKind.QUOTA, "small", "no more pods")
+
     def deny(*_arguments) -> None:
-        raise PermanentError("no money").denied(Denial.ACCOUNT)
+        raise with_refusal(PermanentError("no money").denied(Denial.ACCOUNT), refusal)
 
     await stage.start_running()
     monkeypatch.setattr(Effects, "of", deny)
@@ -98,6 +101,7 @@ async def test_a_denial_reaches_the_attempt_when_the_whole_activity_fails(stage:
 
     await stage.until_seen("an attempt", lambda: bool(list_attempts()))
     assert (list_attempts()[0].detail, list_attempts()[0].cause.denial) == ("no money", Denial.ACCOUNT)
+    assert list_attempts()[0].refusal == refusal
 
 
 async def test_a_sold_out_pool_reports_its_first_failure_and_its_stall(stage: Stage, hook: Hook) -> None:

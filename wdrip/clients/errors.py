@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from typing import Any
 
 from wdrip.errors import Denial, InvalidInput, PermanentError, TemporaryError, UnreachableError, WdripError
-from wdrip.models.base.refusal import Refusal, find_refusal
+from wdrip.models.base.refusal import Refusal, find_refusal, with_refusal
 
 THROTTLE_SECONDS = 15.0
 """Delay after throttling if the server requests none. Limits are per minute, so four attempts cover one."""
@@ -228,7 +228,7 @@ def classify(error: BaseException, action: str) -> WdripError:
     if has_no_response and (why := _match_reason(error, _NO_ANSWER)):
         return TemporaryError(f"cannot {action}: {why} from {_server(error)}")
     if refusal := find_refusal(_status_field(error, "message")):
-        return _classify_refusal(refusal, _status(error), action)
+        return with_refusal(_classify_refusal(refusal, _status(error), action), refusal)
     code, message = _code(error), _message(error)
     text = f"cannot {action}: {' '.join(part for part in (code, message) if part)}"
     if code == "NotSupported" and _SAME_STACK.search(message):
@@ -267,11 +267,6 @@ def _classify_refusal(refusal: Refusal, status: int, action: str) -> WdripError:
     if status >= 500:
         return TemporaryError(text)
     return ForbiddenError(text) if status == 403 else PermanentError(text)
-
-
-def extract_refusal(error: BaseException) -> Refusal | None:
-    """Return the admission or RBAC refusal in an error of `ClusterApi`; None for any other failure."""
-    return find_refusal(str(error))
 
 
 def _classify_code(code: str, status: int, text: str, retry_after: float | None) -> WdripError:

@@ -1,12 +1,8 @@
 """Decides whether a workflow may manage a cluster, and with which epoch."""
 
-import re
-
 from wdrip.errors import InvalidInput
 from wdrip.models.cluster.owner import Owner, get_namespace_id
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord
-
-_LOOPBACK = re.compile(r" at (localhost|127\.0\.0\.1):")
 
 
 def choose_epoch(
@@ -59,8 +55,10 @@ def is_installation(owner: Owner, installation: str) -> bool:
 
 def has_address(owner: Owner, installation: str) -> bool:
     """True if the owner uses the installation's Temporal address. `localhost` equals 127.0.0.1."""
-    owner_address = _LOOPBACK.sub(" at localhost:", owner.installation)
-    return owner_address == _LOOPBACK.sub(" at localhost:", installation)
+    addresses = {
+        one.replace(" at 127.0.0.1:", " at localhost:") for one in (owner.installation, installation)
+    }
+    return len(addresses) == 1
 
 
 def require_installation(name: str, owner: Owner, installation: str) -> None:

@@ -18,8 +18,7 @@ with workflow.unsafe.imports_passed_through():
     from wdrip.failures import RECORD_GONE, TAKEN_OVER
     from wdrip.models.api.conditions import Reason
     from wdrip.models.base.event_kind import EventKind
-    from wdrip.models.base.refusal import describe_failure as describe_refused
-    from wdrip.models.base.refusal import find_refusal
+    from wdrip.models.base.refusal import Refusal
     from wdrip.models.change_state.change import Change, StageKind
     from wdrip.models.reconcile.decision import Act, Decision, QuorumLost, Wait
     from wdrip.models.reconcile.problem import Problem
@@ -34,7 +33,7 @@ from workflows.cluster.recovery.offers import Offers
 from workflows.cluster.recovery.quorum_loss import QuorumLossHandler
 from workflows.cluster.state import RECONCILE
 from workflows.cluster.step_runner import PASS_DEADLINE, StepRunner
-from workflows.common.failures import describe_failure, failure_type
+from workflows.common.failures import describe_failure, failure_type, find_cause
 from workflows.common.run_activity import SHORT_DEADLINE, run_activity, run_check
 
 _HARMLESS_STEPS = (
@@ -60,8 +59,8 @@ class Reconciler:
         self._quorum_loss = QuorumLossHandler(cluster, offers)
         self._steps = StepRunner(cluster)
         self.reclaims = Reclaims(cluster)
-        self._scale_failure = ""
-        """Why the requested number of masters could not be written."""
+        self._scale_refusal: Refusal | None = None
+        """The rule that has kept the requested number of masters from being written."""
 
     async def reconcile(self, interrupted: Callable[[], bool]) -> None:
         """Run one pass. Then run the step that it decided on, or wait until another pass is useful.
@@ -203,7 +202,7 @@ class Reconciler:
         """Write an accepted `scale` to the MasterSet. If that fails, the next iteration tries again."""
         state, started = self._state.reconcile, workflow.now()
         request = state.scale
-        self._scale_failure = self._cluster.run.scale_failure = ""
+        self._scale_refusal, self._cluster.run.scale_failure = None, ""
         if request is None:
             return
         task = ScaleTask(cluster=self._cluster.record.key, replicas=request.target)
@@ -211,10 +210,11 @@ class Reconciler:
         try:
             await run_activity(MasterSets.set_replicas, task, summary, SHORT_DEADLINE)
         except FailureError as error:
-            self._scale_failure = describe_failure(error)
-            workflow.logger.warning("the MasterSet was not written: %s", self._scale_failure)
+            cause, failure = find_cause(error), describe_failure(error)
+            workflow.logger.warning("the MasterSet was not written: %s", failure)
+            self._scale_refusal = cause.refusal
             prefix = f"the MasterSet cannot be set to {request.target} replicas: "
-            self._cluster.run.scale_failure = describe_refused(prefix, self._scale_failure)
+            self._cluster.run.scale_failure = cause.describe(prefix, failure)
             return
         self._cluster.begin_revision()
         # Another number may have been requested during the await.
@@ -273,7 +273,7 @@ class Reconciler:
 
     def _describe_scale_wait(self, replicas: int, other_wait: str) -> str:
         """Return the text after "waiting for" while the MasterSet does not have the requested replicas."""
-        if refusal := find_refusal(self._scale_failure):
+        if refusal := self._scale_refusal:
             return refusal.describe(f"the MasterSet to accept {replicas} replicas: ")
         return f"the API server, to set {replicas} masters; {other_wait}".removesuffix("; ")
 

@@ -7,7 +7,7 @@ from wdrip.failures import OUTDATED
 
 with workflow.unsafe.imports_passed_through():
     from wdrip.errors import InvalidInput
-    from wdrip.failures import DENIED, INVALID_INPUT
+    from wdrip.failures import CAUSE, INVALID_INPUT
     from wdrip.models.reconcile.cause import Cause
 
 
@@ -37,10 +37,13 @@ def describe_failure(error: BaseException) -> str:
 
 
 def find_cause(error: BaseException) -> Cause:
-    """Return why an activity has failed as a whole, for the attempts of its step."""
-    reason = _find_root_cause(error).__cause__
-    denial = reason.message if isinstance(reason, ApplicationError) and reason.type == DENIED else ""
-    return Cause.from_error(describe_failure(error)).model_copy(update={"denial": denial})
+    """Return why an activity has failed as a whole."""
+    inner = _find_root_cause(error).__cause__
+    typed = Cause()
+    if isinstance(inner, ApplicationError) and inner.type == CAUSE:
+        typed = Cause.model_validate_json(inner.message)
+    cause = Cause.from_error(describe_failure(error), typed.refusal)
+    return cause.model_copy(update={"denial": typed.denial})
 
 
 def unwrap(error: FailureError) -> ApplicationError:

@@ -14,13 +14,12 @@ with workflow.unsafe.imports_passed_through():
     from activities.recovery.masters import RecoveryMasters
     from activities.tasks import RecoveredTrust, RecoverTask, RecoveryResult, UnfinishedStages
     from wdrip.failures import BACKUP_REFUSED, PERMANENT, QUORUM_BACK, RECOVER_FAILED, RECOVER_NOT_UNDONE
-    from wdrip.models.base import refusal
     from wdrip.models.cluster.progress import StepStatus
     from wdrip.models.observation.addon import AddonHealth
     from wdrip.models.recovery.plan import Stage
     from wdrip.models.recovery.stages import TRAITS, missing_prerequisites
 from workflows.common.child_progress import ReportingTracker
-from workflows.common.failures import describe_failure, failure_type
+from workflows.common.failures import describe_failure, failure_type, find_cause
 from workflows.common.run_activity import run_activity, run_shielded
 from workflows.recovery.stages import (
     FINISH_SETUP,
@@ -109,7 +108,7 @@ class Recover:
                 if will_retry:
                     self._unfinished.append(stage)
                 prefix = f"{spec.title} (will be retried): " if will_retry else f"{spec.title}: "
-                self._notes.append(refusal.describe_failure(prefix, describe_failure(error)))
+                self._notes.append(find_cause(error).describe(prefix, describe_failure(error)))
             except asyncio.CancelledError:
                 cancelled = True
                 self._notes.append(f"{spec.title}: cancelled")

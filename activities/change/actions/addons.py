@@ -188,8 +188,8 @@ def _replace_next_pod(api: ClusterApi, daemon_set: Json, held_nodes: set[str]) -
     updated, progress, next_pod = plan_rollout_without(
         held_nodes, daemon_set_addon(daemon_set), generation, pods
     )
-    refusal = api.evict(SYSTEM, next_pod) if next_pod else ""
-    return updated, refusal or progress
+    rejection = api.evict(SYSTEM, next_pod) if next_pod else None
+    return updated, str(rejection or progress)
 
 
 def _install(clients: Clients, record: ClusterRecord, api: ClusterApi, addon: OptionalAddon) -> None:

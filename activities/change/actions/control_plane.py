@@ -13,10 +13,10 @@ from activities.create.first_master import kubeadm_input
 from activities.support.clients import Clients
 from activities.support.waiting import Pending, wait_for
 from wdrip import names
-from wdrip.clients.errors import extract_refusal
 from wdrip.clients.kubernetes.api import SYSTEM, ClusterApi
 from wdrip.clients.kubernetes.own_objects import OwnObjectsApi
 from wdrip.errors import PermanentError, WdripError
+from wdrip.models.base.refusal import extract_refusal
 from wdrip.models.change.transitions import list_former_records
 from wdrip.models.cluster.record import ClusterRecord, MachineRecord
 from wdrip.nodes.eviction import complete_kubelet_fields

@@ -11,9 +11,9 @@ from activities.store.secrets import update_bundle
 from activities.support.clients import Clients
 from activities.support.parallel import run_parallel
 from activities.support.waiting import Pending, raise_if_cancelled
-from wdrip.clients.errors import extract_refusal
 from wdrip.clients.kubernetes.own_objects import OwnObjectsApi
 from wdrip.errors import PermanentError, TemporaryError, WdripError
+from wdrip.models.base.refusal import extract_refusal
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.security.bundle import SecretsBundle
 from wdrip.store.keys.package_hashes import package_hash

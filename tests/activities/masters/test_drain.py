@@ -32,11 +32,10 @@ class ReplacingApi(ScriptedApi):
         self.pods.append(pod)
         return pod
 
-    def evict(self, namespace: str, pod: str) -> str:
+    def evict(self, namespace: str, pod: str) -> None:
         super().evict(namespace, pod)
         self.add(f"{pod}-new", HEIR, PULLING)
         self.ready_after_evictions.append(sum(one["status"] != PULLING for one in self.pods))
-        return ""
 
     def list_namespace_pods(self, namespace: str) -> list[Json]:
         return [pod for pod in self.pods if pod["metadata"]["namespace"] == namespace]
@@ -217,11 +216,10 @@ def test_evicted_replica_is_no_other_copy_of_its_own_volume(api, drain, node):
     other = add_replicated_database(api)
     evicted = api.pods[0]
 
-    def evict_and_fail(namespace: str, pod: str) -> str:
+    def evict_and_fail(namespace: str, pod: str) -> None:
         ScriptedApi.evict(api, namespace, pod)
         other["status"] = PULLING
         api.add(pod, node, None if node else PULLING)["spec"]["volumes"] = evicted["spec"]["volumes"]
-        return ""
 
     api.evict = evict_and_fail
     assert "claim default/data stays while the replica db-1 is not Ready" in failure(drain())
@@ -239,13 +237,12 @@ def test_replica_that_loses_its_volume_is_not_awaited_in_a_drain_of_two_rounds(a
     for name in ("dns-1", "dns-2"):
         api.add(name)["metadata"]["ownerReferences"][0]["name"] = "dns"
 
-    def evict(namespace: str, pod: str) -> str:
+    def evict(namespace: str, pod: str) -> None:
         ScriptedApi.evict(api, namespace, pod)
         if pod.startswith("dns"):
             api.add(f"{pod}-new", HEIR)["metadata"]["ownerReferences"][0]["name"] = "dns"
         else:
             api.add(pod, "", PULLING)
-        return ""
 
     api.evict = evict
     assert (failure(drain()), api.list_pods(NODE)) == ("", [])

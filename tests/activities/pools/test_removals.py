@@ -94,7 +94,7 @@ def test_machine_is_not_deleted_unless_ownership_is_confirmed_after_the_drain(
     cloud.api.pods = [pod_item("web", node)]
     evict = cloud.api.evict
 
-    def evicts_at_last(namespace: str, pod: str) -> str:
+    def evicts_at_last(namespace, pod):
         if taken_over:
             indexed(cloud, record.model_copy(update={"epoch": record.epoch + 1}))
         else:

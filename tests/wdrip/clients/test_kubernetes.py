@@ -18,13 +18,7 @@ from urllib.parse import parse_qs
 import pytest
 from cryptography import x509
 
-from wdrip.clients.errors import (
-    EtcdCheckError,
-    ForbiddenError,
-    NotFoundError,
-    UnreadableError,
-    extract_refusal,
-)
+from wdrip.clients.errors import EtcdCheckError, ForbiddenError, NotFoundError, UnreadableError
 from wdrip.clients.kubernetes import api as kubernetes
 from wdrip.clients.kubernetes import transport
 from wdrip.clients.kubernetes.api import ClusterApi
@@ -33,6 +27,7 @@ from wdrip.clients.kubernetes.stream import ClusterStream, StreamError
 from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.api.definitions import master_set_crd
 from wdrip.models.api.resources import default_node_pool
+from wdrip.models.base.refusal import extract_refusal
 from wdrip.security import pki
 from wdrip.security.bundle import SecretsBundle
 
@@ -265,7 +260,7 @@ def test_eviction_uses_the_api_version_of_the_server(
 ) -> None:
     server.answers["GET /version"] = (200, {"minor": minor})
     server.answers[EVICTION] = (201, {"status": "Success"})
-    assert api.evict("kube-system", "p") == ""
+    assert api.evict("kube-system", "p") is None
     assert server.asked[-1][2]["apiVersion"] == f"policy/{version}"
 
 
@@ -285,12 +280,12 @@ def test_rejected_eviction_is_an_answer_not_a_failure(
 ) -> None:
     server.answers["GET /version"] = (200, {"minor": "20"})
     server.answers[EVICTION] = (status, {"reason": reason, "message": message})
-    assert message in api.evict("kube-system", "p")
+    assert message in str(api.evict("kube-system", "p"))
 
 
 def test_missing_pod_counts_as_evicted(server: ApiServer, api: ClusterApi) -> None:
     server.answers["GET /version"] = (200, {"minor": "20"})
-    assert api.evict("kube-system", "p") == ""
+    assert api.evict("kube-system", "p") is None
 
 
 def test_budgets_have_their_api_version(server: ApiServer, api: ClusterApi) -> None:

@@ -2,8 +2,10 @@
 
 import pytest
 
-from wdrip.models.base.refusal import RefuserKind, describe_failure, find_refusal
+from wdrip.errors import PermanentError, TemporaryError
+from wdrip.models.base.refusal import RefuserKind, extract_refusal, find_refusal, with_refusal
 from wdrip.models.base.text import MAX_TEXT_LENGTH
+from wdrip.models.reconcile.cause import Cause
 
 DOWN = (
     'Internal error occurred: failed calling webhook "guard.example.com": failed to call webhook: '
@@ -54,12 +56,31 @@ TEXTS = [
 
 
 @pytest.mark.parametrize(("text", "expected"), TEXTS)
-def test_refuser_and_message_are_found_also_in_the_description(text, expected):
+def test_refuser_and_message_are_found(text, expected):
     refusal = find_refusal(text)
 
     assert (refusal.kind, refusal.name, refusal.message) == expected
     assert "`kubectl " in refusal.describe()
-    assert find_refusal(refusal.describe("cannot delete node a: ")) == refusal
+
+
+@pytest.mark.parametrize("text", [text for text, _ in TEXTS])
+def test_refusal_travels_with_its_error_whatever_the_wording(text):
+    refusal = find_refusal(text)
+
+    with pytest.raises(PermanentError) as raised:
+        try:
+            raise with_refusal(TemporaryError("any wording"), refusal)
+        except TemporaryError:
+            raise PermanentError("another wording") from None
+
+    assert Cause.from_error(raised.value).refusal == refusal
+
+
+def test_outage_during_the_handling_of_a_refusal_is_no_refusal():
+    outage = TemporaryError("the API server is down")
+    outage.__context__ = with_refusal(TemporaryError("refused"), find_refusal(DOWN))
+
+    assert extract_refusal(outage) is None
 
 
 def test_refusal_is_found_in_a_structured_log_line():
@@ -75,12 +96,11 @@ def test_refusal_is_found_in_a_structured_log_line():
 )
 def test_outage_is_not_a_refusal(text):
     assert find_refusal(text) is None
-    assert describe_failure("failed: ", text) == f"failed: {text}"
 
 
 def test_long_message_is_shortened_to_fit_name_and_remedy():
-    text = describe_failure(
-        "cannot delete node a: ", f'admission webhook "guard" denied the request: {"no " * 500}'
+    text = find_refusal(f'admission webhook "guard" denied the request: {"no " * 500}').describe(
+        "cannot delete node a: "
     )
 
     assert len(text) == MAX_TEXT_LENGTH
@@ -91,7 +111,7 @@ def test_long_message_is_shortened_to_fit_name_and_remedy():
 def test_reference_to_a_log_stays_at_the_end():
     log = "; log: `wdrip logs c1 20260102-101500-join-cluster-ab12`"
 
-    text = describe_failure("cannot join: ", DOWN + log)
+    text = Cause(refusal=find_refusal(DOWN)).describe("cannot join: ", DOWN + log)
 
     assert text.endswith(f"-o yaml`{log}")
     assert text.count("wdrip logs") == 1

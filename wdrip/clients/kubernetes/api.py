@@ -405,8 +405,8 @@ class ClusterApi(ApplyApi):
             return False
         return True
 
-    def evict(self, namespace: str, pod: str) -> str:
-        """Evict a pod. Return why the eviction was rejected; empty if it succeeded or the pod is gone.
+    def evict(self, namespace: str, pod: str) -> WdripError | None:
+        """Evict a pod. Return why the eviction was rejected; None if it succeeded or the pod is gone.
 
         A later attempt may still succeed: a disruption budget may allow it then (429, or 500 under two
         budgets), and so may an admission webhook (any status, or a timeout). Raises UnreachableError if there
@@ -421,12 +421,12 @@ class ClusterApi(ApplyApi):
         try:
             self._call("POST", path, f"evict {namespace}/{pod}", body, seconds=WEBHOOK_SECONDS)
         except NotFoundError:
-            return ""
+            return None
         except UnreachableError:
             raise
         except WdripError as error:
-            return str(error)
-        return ""
+            return error
+        return None
 
     def change_node_pool(self, name: str, changes: Json) -> None:
         """Merge `changes` into a NodePool; null removes a field. Raises NotFoundError when there is none."""

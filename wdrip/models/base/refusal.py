@@ -1,15 +1,18 @@
 """Refusals: requests that a healthy API server rejects because of rules stored in the cluster.
 
-A refusal is recognized by its text, so that an API error, a failed attempt and a line from the log of a
-kubelet or of kubeadm are all treated alike.
+Kubernetes says only in the text of an error who refused a request. That text is parsed where it arrives, and
+the result then travels with the error.
 """
 
 import re
 from dataclasses import dataclass
 from enum import StrEnum
+from typing import TypeVar
 
-from wdrip.models.base.log_reference import REFERENCE
+from wdrip.errors import WdripError
 from wdrip.models.base.text import MAX_TEXT_LENGTH
+
+_Error = TypeVar("_Error", bound=WdripError)
 
 _MIN_MESSAGE_LENGTH = 40
 """At least this many characters of a denial's message are shown, even beyond the text's limit."""
@@ -43,8 +46,6 @@ _BINDING = r"(?: with binding '[^']*')?"
 _PATTERNS = tuple(
     (kind, re.compile(rf"{pattern}[:,]?\s*(?P<message>.*)"))
     for kind, pattern in (
-        # What `Refusal.describe` writes.
-        *((kind, rf"refused by {kind.value} {_QUOTED}") for kind in RefuserKind),
         (RefuserKind.WEBHOOK, rf"admission webhook {_QUOTED} denied the request"),
         (RefuserKind.WEBHOOK, rf"(?P<down>failed calling) (?:admission )?webhook {_QUOTED}"),
         (RefuserKind.VALIDATING_POLICY, rf"ValidatingAdmissionPolicy {_QUOTED}{_BINDING} denied request"),
@@ -84,7 +85,7 @@ class Refusal:
         return _REMEDIES[self.kind].format(name=self.name)
 
     def describe(self, prefix: str = "", limit: int = MAX_TEXT_LENGTH) -> str:
-        """Return `prefix`, the refuser, its message and the remedy. `find_refusal` can parse this.
+        """Return `prefix`, the refuser, its message and the remedy.
 
         Only the message is shortened to fit `limit`: a `Text` would otherwise lose the refuser's name.
         """
@@ -103,29 +104,38 @@ class Refusal:
 
 
 def find_refusal(text: str) -> Refusal | None:
-    """Parse an admission or RBAC denial from `text`, if it has one.
+    """Parse an admission or RBAC denial from a text of Kubernetes, if it has one.
 
     Pass a log line by line, because the rest of the text is taken as the denial's message.
     """
     # Structured logs escape the quotes of the error that they contain.
-    line = " ".join(re.sub(r'\\+"', '"', REFERENCE.sub("", text)).split())
+    line = " ".join(re.sub(r'\\+"', '"', text).split())
     matches = [(found, kind) for kind, pattern in _PATTERNS if (found := pattern.search(line))]
     if not matches:
         return None
     # Take the first in the text: a webhook's message may quote another refusal.
     found, kind = min(matches, key=lambda match: match[0].start())
     name, unreachable = found["name"], bool(found.groupdict().get("down"))
-    # Remove the remedy that `Refusal.describe` may have appended.
-    message = found["message"].partition(f"; {_REMEDIES[kind].format(name=name)}")[0]
+    message = found["message"]
     if unreachable:
         # Shorten `failed to call webhook: Post "https://HOST/…": ` to `HOST: `.
         message = _CALL.sub(lambda call: f"{call['host']}: " if call["host"] else "", message, count=1)
     return Refusal(kind, name, message, unreachable)
 
 
-def describe_failure(prefix: str, text: str) -> str:
-    """Join `prefix` and `text`. Shorten a denial's message, so that its rule and remedy fit into a `Text`."""
-    refusal, log_reference = find_refusal(text), REFERENCE.search(text)
-    if refusal is None:
-        return f"{prefix}{text}"
-    return refusal.describe(prefix) + (log_reference[0] if log_reference else "")
+def with_refusal(error: _Error, refusal: Refusal | None) -> _Error:
+    """Return the error, from which `extract_refusal` now returns that refusal."""
+    error.refused_by = refusal
+    return error
+
+
+def extract_refusal(error: BaseException) -> Refusal | None:
+    """Return the refusal that has led to the error; None for any other failure."""
+    cause: BaseException | None = error
+    while cause is not None:
+        if isinstance(cause, WdripError) and isinstance(cause.refused_by, Refusal):
+            return cause.refused_by
+        # An error that was raised without `from` does not stand for the one that was being handled.
+        cause = cause.__cause__ or (cause.__context__ if cause.__suppress_context__ else None)
+    # A wait that gives up may quote an Event or a status, in Kubernetes' words.
+    return find_refusal(str(error))

@@ -34,11 +34,11 @@ def truncate(text: str) -> str:
     return f"{text[: MAX_TEXT_LENGTH - _TAIL_LENGTH - len(mark)]}{mark}{text[-_TAIL_LENGTH:]}"
 
 
-def prepend_whole(advice: str, text: str) -> str:
+def prepend_whole(advice: str, text: str, separator: str = "; ") -> str:
     """Join both, and shorten only `text`, so that `truncate` does not cut a command out of the advice."""
     if not REFERENCE.search(text):
-        text = truncate_bytes(text, MAX_TEXT_LENGTH - len(advice) - len("; "))
-    return "; ".join(filter(None, (advice, text)))
+        text = truncate_bytes(text, MAX_TEXT_LENGTH - len(advice) - len(separator))
+    return separator.join(filter(None, (advice, text)))
 
 
 def _truncate_around(text: str, start: int, end: int) -> str:

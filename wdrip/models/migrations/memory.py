@@ -10,6 +10,7 @@ from pydantic import AwareDatetime, TypeAdapter
 from wdrip.errors import Denial
 from wdrip.models.api.conditions import Reason
 from wdrip.models.base.event_kind import EventKind
+from wdrip.models.base.refusal import find_refusal
 from wdrip.models.reconcile.attempt import Attempt
 from wdrip.models.reconcile.cause import Cause
 from wdrip.models.reconcile.machine import NEVER, KnownMachine, MachinePhase, Steps
@@ -37,6 +38,7 @@ _DENIALS = {
     Denial.PERMISSION: re.compile(r"the credentials lack|grant the access key's user the permission"),
     Denial.ACCOUNT: re.compile(r"Account\.Arrearage|DiskInArrears|NotEnoughBalance|InsufficientBalance"),
 }
+_AFTER_REFUSAL = re.compile(r"; (?:(?:find it with|check) `kubectl |log: )")
 _UNELECTED = re.compile(r"(\S+) does not use its leader lease")
 
 
@@ -94,6 +96,8 @@ def _move_lists_into_records(memory: dict[str, Any]) -> None:
         for instance_id, moment in times.items():
             write(instance_id, **{field: moment})
     for attempt in _ATTEMPTS.validate_python(memory["attempts"]):
+        if attempt.delays_pools:
+            memory["masters_worked"] = attempt.finished.isoformat()
         if known := machines.get(attempt.subject):
             write(attempt.subject, steps=known.steps.after(attempt))
     memory["machines"] = _MACHINES.dump_python(machines, mode="json")
@@ -128,5 +132,7 @@ def _with_cause(attempt: Any) -> Any:
         case {"detail": str(detail)} if detail and "cause" not in attempt:
             denial = next((kind.value for kind, wording in _DENIALS.items() if wording.search(detail)), "")
             cause = {"unelected": _UNELECTED.findall(detail), "denial": denial}
-            return {**attempt, "cause": Cause.from_error(detail).model_dump() | cause}
+            # The advice and the reference to a log followed what the API server had said.
+            refusal = find_refusal(_AFTER_REFUSAL.split(detail)[0])
+            return {**attempt, "cause": Cause.from_error(detail, refusal).model_dump() | cause}
     return attempt

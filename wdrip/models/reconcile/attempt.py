@@ -6,7 +6,6 @@ from enum import StrEnum
 
 from pydantic import AwareDatetime
 
-from wdrip.models.base.log_reference import REFERENCE
 from wdrip.models.base.refusal import Refusal
 from wdrip.models.base.text import Text
 from wdrip.models.base.workflow_state import Compact, WorkflowState
@@ -105,16 +104,18 @@ class Attempt(Compact):
         return self.cause.refusal if self.outcome is Outcome.FAILED else None
 
     @property
+    def delays_pools(self) -> bool:
+        """True for work on the masters or on the whole cluster."""
+        return self.group in (MASTERS, "")
+
+    @property
     def is_reclaim(self) -> bool:
         """True if this attempt drained a spot instance because ECS is reclaiming it."""
         return self.cause.reclaimed
 
     def describe_failure(self, prefix: str) -> str:
-        """Return `prefix` and why it failed. A refusal is shortened so that its remedy fits into a `Text`."""
-        if self.refusal is None:
-            return f"{prefix}{self.detail or 'no reason given'}"
-        log = REFERENCE.search(self.detail)
-        return self.refusal.describe(prefix) + (log[0] if log else "")
+        """Return `prefix` and why it failed."""
+        return self.cause.describe(prefix, self.detail)
 
 
 def latest_attempts(attempts: Sequence[Attempt], limit: int) -> tuple[Attempt, ...]:

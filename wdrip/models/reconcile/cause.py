@@ -6,7 +6,8 @@ from dataclasses import replace
 from typing import Self
 
 from wdrip.errors import SetupFailedError, UnresponsiveError, find_denial, list_causes
-from wdrip.models.base.refusal import Refusal, find_refusal
+from wdrip.models.base.log_reference import REFERENCE
+from wdrip.models.base.refusal import Refusal, extract_refusal
 from wdrip.models.base.text import truncate, truncate_bytes
 from wdrip.models.base.workflow_state import Compact
 
@@ -39,13 +40,10 @@ class Cause(Compact):
     """True if the machine took no commands."""
 
     @classmethod
-    def from_error(cls, error: BaseException | str) -> Self:
-        """Classify an error when its step ends, before the text is truncated.
-
-        API servers, kubelets and kubeadm say only in the text of an error who refused a request.
-        """
+    def from_error(cls, error: BaseException | str, refusal: Refusal | None = None) -> Self:
+        """Classify an error when its step ends. refusal: the one that a mere text describes, if any."""
         text, raised = str(error), None if isinstance(error, str) else error
-        if refusal := find_refusal(text):
+        if refusal := extract_refusal(raised) if raised else refusal:
             name, message = (
                 truncate_bytes(quote, _MAX_QUOTE_BYTES) for quote in (refusal.name, refusal.message)
             )
@@ -59,3 +57,10 @@ class Cause(Compact):
             setup=isinstance(error, SetupFailedError),
             unresponsive=any(isinstance(one, UnresponsiveError) for one in list_causes(raised)),
         )
+
+    def describe(self, prefix: str, detail: str) -> str:
+        """Join `prefix` and `detail`. A refusal is shortened so that its remedy fits into a `Text`."""
+        if self.refusal is None:
+            return f"{prefix}{detail or 'no reason given'}"
+        log = REFERENCE.search(detail)
+        return self.refusal.describe(prefix) + (log[0] if log else "")

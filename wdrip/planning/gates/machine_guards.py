@@ -6,7 +6,7 @@ from typing import TypeVar
 
 from wdrip import names
 from wdrip.models.api.conditions import Reason
-from wdrip.models.base.refusal import describe_failure
+from wdrip.models.base.text import prepend_whole
 from wdrip.models.observation.cluster import ApiRead, Discovery, MachineState
 from wdrip.models.reconcile.attempt import MASTERS, pool_group
 from wdrip.models.reconcile.decision import Act, Decision, QuorumLost, Settled, Target, Wait
@@ -218,7 +218,7 @@ def wait_for_reads(plane: ControlPlane, *reads: ApiRead) -> Wait | Settled:
     for read in reads:
         if (error := plane.observation.unreadable.get(read)) is not None:
             return Wait(
-                message=describe_failure("the API server responds, but wdrip ", error),
+                message=prepend_whole("the API server responds, but wdrip ", error, ""),
                 reason_code=Reason.READ_FAILED,
             )
     return Settled()
@@ -231,7 +231,7 @@ def require_reads(plane: ControlPlane, decision: Decision) -> Decision:
     for read in _required_reads(plane, decision):
         if (error := plane.observation.unreadable.get(read)) is not None:
             return Wait(
-                message=describe_failure(f"{decision.step.value} waits: ", error),
+                message=prepend_whole(f"{decision.step.value} waits: ", error, ""),
                 reason_code=Reason.READ_FAILED,
             )
     return decision

@@ -8,7 +8,7 @@ next batch, the evicted workloads must be Ready again (`batch.py`).
 from collections.abc import Mapping, Sequence
 
 from wdrip.models.api.conditions import Reason
-from wdrip.models.base.refusal import describe_failure
+from wdrip.models.base.text import prepend_whole
 from wdrip.models.change_state.change import RolloutStatus
 from wdrip.models.observation.cluster import MachineState, NodePoolState
 from wdrip.models.observation.pools import PoolObservation
@@ -158,7 +158,7 @@ def _wait_for_volumes(context: PoolContext) -> Wait | None:
     if not context.plane.why_held(machine):
         return None
     prefix = f"the rollout of pool {context.pool.name} waits until volumes can be read: "
-    message = describe_failure(prefix, context.plane.node_data(machine).unknown)
+    message = prepend_whole(prefix, context.plane.node_data(machine).unknown, "")
     return Wait(message=message, reason_code=Reason.WORKLOAD_UNREADABLE)
 
 

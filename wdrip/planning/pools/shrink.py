@@ -10,8 +10,7 @@ from collections.abc import Sequence
 from datetime import datetime
 
 from wdrip.models.api.conditions import Reason
-from wdrip.models.base.refusal import describe_failure
-from wdrip.models.base.text import MAX_TEXT_LENGTH
+from wdrip.models.base.text import MAX_TEXT_LENGTH, prepend_whole
 from wdrip.models.observation.cluster import ApiRead, MachineState
 from wdrip.models.observation.pools import NodeLoad
 from wdrip.models.reconcile.attempt import Attempt
@@ -69,7 +68,7 @@ def _keep_extra_machine(context: PoolContext) -> Decision:
     plane, facts, name = context.plane, context.facts, context.pool.name
     if facts.spare_nodes_unknown:
         prefix = f"pool {name} does not shrink while its pods or volumes cannot be read: "
-        message = describe_failure(prefix, facts.spare_nodes_unknown)
+        message = prepend_whole(prefix, facts.spare_nodes_unknown, "")
         return Wait(message=message, reason_code=Reason.WORKLOAD_UNREADABLE)
     # An earlier step may have begun to drain a machine that is no longer spare.
     ids = {machine.instance_id for machine in context.machines.ready}
@@ -317,7 +316,7 @@ def _wait_if_unreadable(context: PoolContext, machines: Sequence[MachineState]) 
     if read is None or not any(machine.node_name in context.plane.nodes for machine in machines):
         return None
     prefix = f"pool {context.pool.name} does not shrink while {read} cannot be read: "
-    return Wait(message=describe_failure(prefix, unreadable[read]), reason_code=Reason.WORKLOAD_UNREADABLE)
+    return Wait(message=prepend_whole(prefix, unreadable[read], ""), reason_code=Reason.WORKLOAD_UNREADABLE)
 
 
 def remove_now(

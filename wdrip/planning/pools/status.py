@@ -5,7 +5,6 @@ from datetime import datetime
 
 from wdrip.models.api.conditions import Condition, ConditionType, Reason
 from wdrip.models.api.node_pool import NodePoolStatus, PoolPhase
-from wdrip.models.base.refusal import describe_failure
 from wdrip.models.observation.cluster import NodePoolState
 from wdrip.models.observation.pools import PoolObservation, ScalingDecision
 from wdrip.models.reconcile.attempt import Attempt, Outcome
@@ -108,9 +107,7 @@ def _transient_conditions(plane: ControlPlane, pool: NodePoolState, refused: str
         )
         yield _true_condition(ConditionType.SIZE_CONTESTED, Reason.RESET_BY_ANOTHER_WRITER, message)
     if refused:
-        yield _true_condition(
-            ConditionType.WRITES_REFUSED, Reason.REQUEST_REFUSED, describe_failure("", refused)
-        )
+        yield _true_condition(ConditionType.WRITES_REFUSED, Reason.REQUEST_REFUSED, refused)
 
 
 def _unplaced_condition(scaling: ScalingDecision) -> Condition:

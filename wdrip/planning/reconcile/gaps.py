@@ -11,7 +11,7 @@ from functools import cached_property
 
 from wdrip.models.api.conditions import NEEDS_USER, Reason
 from wdrip.models.api.node_pool import Strategy
-from wdrip.models.base.refusal import describe_failure
+from wdrip.models.base.text import prepend_whole
 from wdrip.models.change_state.change import StageKind
 from wdrip.models.observation.cluster import (
     ApiRead,
@@ -370,7 +370,7 @@ class _Pool:
             return None
         zones = ", ".join(facts.disk_zones) or "the zone of its volume"
         prefix = f"a pod may still need a machine in {zones}: "
-        message = describe_failure(prefix, facts.spare_nodes_unknown)
+        message = prepend_whole(prefix, facts.spare_nodes_unknown, "")
         return Wait(message=message, reason_code=Reason.WORKLOAD_UNREADABLE)
 
     def _only_replaces(

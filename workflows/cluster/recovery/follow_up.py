@@ -10,11 +10,10 @@ with workflow.unsafe.imports_passed_through():
     from activities.recovery.identity import RecoveryIdentity
     from activities.recovery.old_machines import OldMachines
     from activities.tasks import BackupTask, RetireTask, UnfinishedStages
-    from wdrip.models.base import refusal
     from wdrip.models.recovery.plan import Stage
 from workflows.cluster.managed import ManagedCluster
 from workflows.cluster.state import MachinesToRetire
-from workflows.common.failures import describe_failure
+from workflows.common.failures import describe_failure, find_cause
 from workflows.common.run_activity import MAX_SUMMARY_LENGTH, run_activity
 from workflows.recovery.stages import BACK_UP_RESULT, RETIRE_OLD_MACHINES, STAGE_SPECS, may_succeed_later
 
@@ -32,7 +31,7 @@ async def write_sizes(cluster: ManagedCluster) -> str:
     try:
         notes = await run_activity(stage.activity, task, stage.summary, _DEADLINE)
     except FailureError as error:
-        return refusal.describe_failure(
+        return find_cause(error).describe(
             "the MasterSet and NodePool sizes from before the recovery are not restored yet: ",
             describe_failure(error),
         )
@@ -59,7 +58,7 @@ async def retry_unfinished_stages(cluster: ManagedCluster) -> str:
         except FailureError as error:
             failure = describe_failure(error)
             if may_succeed_later(error):
-                remaining[stage] = refusal.describe_failure(f"{spec.title}: ", failure)
+                remaining[stage] = find_cause(error).describe(f"{spec.title}: ", failure)
                 continue
         # The stage has succeeded or failed permanently, so it is logged and not retried.
         why = "the recovery could not finish this stage"

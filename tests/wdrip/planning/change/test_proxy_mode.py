@@ -18,7 +18,7 @@ from tests.wdrip.planning.change.clusters import (
 from tests.world.planes import marked
 from tests.world.planned import PlannedCluster
 from wdrip import names
-from wdrip.errors import InvalidInput
+from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.api.conditions import Reason
 from wdrip.models.change.plan import ChangeRequest
 from wdrip.models.change.transitions import apply_step, begin_change, finish_stage, stop_change
@@ -73,7 +73,7 @@ class Switching:
                 finished=at,
                 outcome=outcome,
                 detail=failure,
-                cause=Cause.from_error(failure) if failure else Cause(),
+                cause=Cause.from_error(PermanentError(failure)) if failure else Cause(),
             )
             self.world.memory = self.world.memory.record(attempt)
         self.record = apply_step(self.record, decision, at)

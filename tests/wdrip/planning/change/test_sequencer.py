@@ -6,6 +6,7 @@ import pytest
 
 from tests.wdrip.planning.change.clusters import NOW, V36, V37, cluster, upgrade
 from tests.world.planned import PlannedCluster
+from wdrip.errors import PermanentError
 from wdrip.models.api.conditions import Reason
 from wdrip.models.change.transitions import apply_step, begin_change, finish_stage, record_after_rollout
 from wdrip.models.change_state.change import Change, ChangePhase, ChangeStage, StageKind
@@ -48,7 +49,7 @@ def fail_next(world: PlannedCluster, record: ClusterRecord, kind: StepKind, deta
         finished=at,
         outcome=Outcome.FAILED,
         detail=detail,
-        cause=Cause.from_error(detail),
+        cause=Cause.from_error(PermanentError(detail)),
     )
     world.memory = world.memory.record(attempt)
     world.advance(timedelta(minutes=40))

@@ -3,6 +3,7 @@
 from typing import Any
 
 from tests.wdrip.planning.pods_and_nodes import NOW, ago
+from wdrip.errors import PermanentError
 from wdrip.models.api.node_pool import NodePoolSpec
 from wdrip.models.api.resources import MASTER_SET_CRD, NODE_POOL_CRD
 from wdrip.models.observation.cluster import (
@@ -77,7 +78,7 @@ def seen(
 def attempt(subject: str, step: StepKind, outcome: Outcome, minutes: float, **more: Any) -> Attempt:
     """One that ended some minutes ago, a minute after its start."""
     if detail := more.get("detail"):
-        more.setdefault("cause", Cause.from_error(detail))
+        more.setdefault("cause", Cause.from_error(PermanentError(detail)))
     return Attempt(
         subject=subject,
         group=pool_group("a"),

@@ -6,6 +6,7 @@ import pytest
 
 from tests.wdrip.planning.pods_and_nodes import NOW, ago
 from tests.world.planes import plane
+from wdrip.errors import PermanentError
 from wdrip.models.observation.cluster import ClusterObservation
 from wdrip.models.reconcile.attempt import Attempt, Outcome, pool_group
 from wdrip.models.reconcile.cause import Cause
@@ -37,7 +38,7 @@ def failed(step: StepKind, detail: str, cause: Cause, subject: str = "", minutes
 
 @pytest.mark.parametrize(
     ("detail", "cause", "refused"),
-    [("any wording", Cause.from_error(DENIED), True), (DENIED, Cause(), False)],
+    [("any wording", Cause.from_error(PermanentError(DENIED)), True), (DENIED, Cause(), False)],
     ids=["reworded", "only-quoted"],
 )
 def test_the_cause_decides_whether_a_step_was_refused(detail: str, cause: Cause, refused: bool) -> None:

@@ -5,6 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from wdrip.errors import PermanentError
 from wdrip.models.api.conditions import Reason
 from wdrip.models.reconcile.attempt import Attempt, Outcome, pool_group
 from wdrip.models.reconcile.cause import Cause
@@ -19,7 +20,7 @@ AT = datetime(2026, 3, 1, 12, 0, tzinfo=UTC)
 
 def fail(step, subject, detail, **fields):
     common = {"group": pool_group("a"), "started": AT, "finished": AT, "outcome": Outcome.FAILED}
-    fields.setdefault("cause", Cause.from_error(detail))
+    fields.setdefault("cause", Cause.from_error(PermanentError(detail)))
     return Attempt(step=step, subject=subject, detail=detail, **common, **fields)
 
 

@@ -52,10 +52,9 @@ from tests.world.adversarial.neighbours.refusals import (
 )
 from tests.world.adversarial.reports import notifications
 from tests.world.adversarial.rules import RuleBroken
-from wdrip.clients.errors import ForbiddenError, classify, extract_refusal
+from wdrip.clients.errors import ForbiddenError, classify
 from wdrip.errors import PermanentError
-from wdrip.models.base.refusal import describe_failure, find_refusal
-from wdrip.models.base.text import truncate
+from wdrip.models.base.refusal import extract_refusal, find_refusal
 from wdrip.models.reconcile.step_kind import StepKind
 
 HOUR, MINUTE = timedelta(hours=1), timedelta(minutes=1)
@@ -86,10 +85,8 @@ def test_every_denial_is_permanent_and_names_its_refuser(refuser) -> None:
         error = classify(raised, write.value)
         assert type(error) in (PermanentError, ForbiddenError), write
 
-        in_journal = describe_failure("the kubelet cannot register: ", f"Unable to register node: {answer}")
-        # A failed attempt stores the text, and the planners parse it again.
-        stored = [find_refusal(truncate(text)) for text in (str(error), in_journal)]
-        for refusal in (extract_refusal(error), *stored):
+        in_journal = find_refusal(f"Unable to register node: {answer}")
+        for refusal in (extract_refusal(error), in_journal):
             assert (refusal.name, refusal.unreachable) == (refuser.identifier, False), write
 
 

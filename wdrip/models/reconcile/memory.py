@@ -66,6 +66,8 @@ class Memory(WorkflowState):
     """The MasterSet's `replicas` before the running scale-down, else its current value; 0 if unknown."""
     masters_reached: int = 0
     """How many of the desired masters the cluster has had; 0 if unknown. Further ones are a scale-up."""
+    masters_worked: AwareDatetime | None = None
+    """When the last step ended that has priority over the pools. See `Attempt.delays_pools`."""
     last_members: tuple[EtcdMember, ...] = ()
     """The last membership that could be read."""
     members_read: AwareDatetime | None = None
@@ -173,6 +175,9 @@ class Memory(WorkflowState):
     def record(self, attempt: Attempt) -> "Memory":
         """Return the memory with the attempt in its log and in its machine's record."""
         memory = self.model_copy(update={"attempts": (*self.attempts, attempt)}).at(attempt.finished)
+        if attempt.delays_pools:
+            worked = max(attempt.finished, self.masters_worked or attempt.finished)
+            memory = memory.model_copy(update={"masters_worked": worked})
         if known := self.machines.get(attempt.subject):
             return memory.with_machines(
                 {attempt.subject: known.model_copy(update={"steps": known.steps.after(attempt)})}

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 
 from wdrip.models.observation.cluster import Discovery, MachineState, NodeState
-from wdrip.models.reconcile.attempt import MASTERS, Attempt, Outcome, pool_group
+from wdrip.models.reconcile.attempt import Attempt, Outcome, pool_group
 from wdrip.models.reconcile.machine import MachinePhase, StepEnd
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.control_plane import ControlPlane
@@ -160,10 +160,8 @@ def _is_overdue(plane: ControlPlane, machine: MachineState) -> bool:
         return False
     if plane.at >= deadline + _RESUME_WITHIN or has_launch_ended(plane, machine):
         return True
-    since = max(machine.created, plane.at - JOIN_DEADLINE)
-    # The steps that replace a lost master have no group.
-    others = (attempt for attempt in plane.memory.attempts if attempt.subject != machine.instance_id)
-    return not any(attempt.group in (MASTERS, "") and attempt.finished > since for attempt in others)
+    worked = plane.memory.masters_worked
+    return worked is None or worked <= max(machine.created, plane.at - JOIN_DEADLINE)
 
 
 def _classify_ready(plane: ControlPlane, machine: MachineState) -> MachinePhase:

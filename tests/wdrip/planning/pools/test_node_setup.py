@@ -198,13 +198,8 @@ def test_only_another_clusters_backup_adds_setups(uid, revisions):
 @pytest.mark.parametrize("has_node", [True, False])
 def test_a_join_is_resumed_after_its_deadline_if_a_lost_master_has_delayed_it(has_node):
     late = [machine(1, minutes=60)]
-    memory = Memory(
-        attempts=(
-            attempt("i-master", StepKind.JOIN_CONTROL_PLANE, Outcome.DONE, 1).model_copy(
-                update={"group": ""}
-            ),
-        )
-    )
+    join = attempt("i-master", StepKind.JOIN_CONTROL_PLANE, Outcome.DONE, 1).model_copy(update={"group": ""})
+    memory = Memory().record(join).model_copy(update={"attempts": ()})
     observation = seen([a_pool(1)], late, [ready(late[0])] if has_node else [])
     found = classify_machines(ControlPlane(observation, memory, RECORD.config), "a")
     assert found.joining == tuple(late)

@@ -34,10 +34,11 @@ from wdrip.models.backup.health import BackupDue, BackupHealth
 from wdrip.models.backup.index import BackupIndex
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord
 from wdrip.planning.backup.continuous import assess_recording, is_full, needs_snapshot
-from wdrip.planning.backup.health import evaluate_backup_health, find_due_backup
+from wdrip.planning.backup.health import describe_failed_drill, evaluate_backup_health, find_due_backup
 from wdrip.planning.backup.timeline import Timeline
 from wdrip.store.backups import BackupStore
 from wdrip.store.public_access import find_public_access
+from wdrip.store.sandboxes import SandboxStore
 
 _RPC_TIMEOUT = timedelta(seconds=10)
 _UNSUCCESSFUL = (
@@ -66,6 +67,7 @@ class BackupHealthChecks(ActivityGroup):
         index = (await asyncio.to_thread(store.index)).of_cluster(record.uid)
         timeline = await asyncio.to_thread(read_timeline, self._clients, record, index)
         recording = assess_recording(timeline, record.config.backup, clock.now())
+        drills = await asyncio.to_thread(SandboxStore(bucket, record.name, record.uid).full_drills)
         health = evaluate_backup_health(
             index,
             record.config.backup,
@@ -76,6 +78,7 @@ class BackupHealthChecks(ActivityGroup):
             failure=await _describe_failure(client, attempt, index),
             exposed=await asyncio.to_thread(self._describe_public_access, record, bucket),
             recording=recording,
+            failed_drill=describe_failed_drill(drills, record.name),
         ).model_copy(
             update={
                 "left_paused": schedule is not None and is_paused_by_recovery(schedule),

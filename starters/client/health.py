@@ -33,7 +33,7 @@ from wdrip.models.reconcile.problem import Problem
 from wdrip.models.recovery.plan import Offer
 from wdrip.models.sandbox.drill import FullDrills
 from wdrip.models.sandbox.machine import SandboxMachine
-from wdrip.planning.backup.health import evaluate_backup_health
+from wdrip.planning.backup.health import describe_failed_drill, evaluate_backup_health
 from wdrip.planning.create.safe_defaults import (
     describe_obstacles,
     describe_plain_disks,
@@ -203,15 +203,19 @@ def _check_backups(facts: Facts, now: datetime) -> list[str]:
     The worker checks the backups only every few minutes. A good result here overrules nothing, because the
     command does not know the schedule, the last attempt or the bucket's permissions.
     """
-    record, problems = facts.record, list[str]()
+    record = facts.record
     is_known = any(problem.kind is EventKind.BACKUPS_FAILING for problem in facts.memory.problems)
-    if facts.backups is not None and not is_known:
-        policy = record.config.backup
-        health = evaluate_backup_health(facts.backups, policy, now, record.created, recording=facts.recording)
-        problems += (problem.describe() for problem in health.problems)
-    if facts.full_drills and (drill := facts.full_drills.result) and not drill.ok:
-        problems.append(f"the latest full drill failed; repeat it: wdrip backup verify {record.name} --full")
-    return problems
+    if facts.backups is None or is_known:
+        return []
+    health = evaluate_backup_health(
+        facts.backups,
+        record.config.backup,
+        now,
+        record.created,
+        recording=facts.recording,
+        failed_drill=describe_failed_drill(facts.full_drills, record.name),
+    )
+    return [problem.describe() for problem in health.problems]
 
 
 def _describe_activity(facts: Facts, phase: Phase) -> list[str]:

@@ -72,6 +72,7 @@ MASTER_SET_CONDITIONS: Mapping[ConditionType, tuple[Reason, ...]] = {
         Reason.RECORDING_BAD,
         Reason.RECOVERY_WINDOW_NOT_MET,
         Reason.DRILL_MISSED,
+        Reason.DRILL_FAILED,
         Reason.BACKUPS_NOT_UNDERSTOOD,
         Reason.BACKUPS_UNKNOWN,
     ),

@@ -270,6 +270,8 @@ class Reason(StrEnum):
     """The limit for deltas or base snapshots makes the recoverable range shorter than the recovery window."""
     DRILL_MISSED = "DrillMissed"
     """A restore test (drill) is overdue."""
+    DRILL_FAILED = "DrillFailed"
+    """The latest full drill failed. Repeat it with `wdrip backup verify NAME --full`."""
     BACKUPS_NOT_UNDERSTOOD = "BackupsNotUnderstood"
     """This version of wdrip cannot read some backups. It never deletes them."""
     BACKUPS_UNKNOWN = "BackupsUnknown"

@@ -9,6 +9,7 @@ from wdrip.models.backup.index import DATE_FORMAT, BackupEntry, BackupIndex, Ver
 from wdrip.models.backup.timeline import Recording
 from wdrip.models.base.cron import Cron
 from wdrip.models.config.backup_policy import BackupPolicy
+from wdrip.models.sandbox.drill import FullDrills
 
 _GRACE = timedelta(minutes=5)
 """How long taking, uploading and verifying a backup may take before it counts as late."""
@@ -27,6 +28,7 @@ def evaluate_backup_health(
     failure: str = "",
     exposed: str = "",
     recording: Recording | None = None,
+    failed_drill: str = "",
 ) -> BackupHealth:
     """Check the cluster's backups against the policy.
 
@@ -34,6 +36,7 @@ def evaluate_backup_health(
     failure: why the latest attempt failed, if it did.
     exposed: the warning that the bucket is public, if it is.
     recording: the state of continuous backup, with its problem if it has one.
+    failed_drill: the result of `describe_failed_drill`.
     """
     recording = recording or Recording()
     last_good = next((entry for entry in index.entries if entry.good), None)
@@ -75,6 +78,8 @@ def evaluate_backup_health(
             "and never deletes those: "
             f"{', '.join(index.not_understood[:3])}",
         ),
+        # Last, because it stays until a drill passes, and must hide no newer problem.
+        (bool(failed_drill), Reason.DRILL_FAILED, failed_drill),
     )
     reason, message = next(
         ((reason, message) for applies, reason, message in problems if applies),
@@ -90,6 +95,13 @@ def evaluate_backup_health(
         last_good=last_good.taken_at if last_good is not None else None,
         scheduled=scheduled,
     )
+
+
+def describe_failed_drill(drills: FullDrills | None, cluster: str) -> str:
+    """Return the problem and its remedy if the latest full drill has failed; otherwise an empty string."""
+    if drills is None or drills.result is None or drills.result.ok:
+        return ""
+    return f"the latest full drill failed; repeat it: `wdrip backup verify {cluster} --full`"
 
 
 def find_due_backup(

@@ -117,6 +117,7 @@ def test_at_rejects_what_is_not_exactly_one_time(text, message):
     [
         "90 minutes ago", "90min", "1 h 30 min", "1.5 Hours", "1小时30分钟前", "９０分钟之前",
         "2026/12/31 22:30", "2026.12.31 22:30 GMT", "2027年1月1日6：30 UTC+8",
+        "2027年1月1号6:30+08:00",
         "Fri, 01 Jan 2027 06:30:00 +0800", "Thu 2026-12-31 22:30:00 UTC", "Thu Dec 31 22:30:00 UTC 2026",
         "2026-12-31 22:30:00 +0000 UTC", "2026-12-31 16:30:00 -0600 CST", "2027-01-01 06:30:00 +0800 +08",
     ],
@@ -141,6 +142,9 @@ def test_flags_take_times_as_people_and_programs_write_them(text):
         ("2026-05-04 23:30-01:00", "range"),
         ("2026-05-04 14:02-05", "range"),
         ("2026-05-04 9:30-10", "range"),
+        ("2026-05-04 0900-10", "range"),
+        ("2026年5月4日 晚9:00 +8", "neither"),
+        ("2026-05-04P9:00+08:00", "neither"),
         ("2026-05-04+18:05", "no time zone has"),
         ("2026-05-04 09:00-10:00 UTC", "two different time zones"),
         ("Tue 2026-05-04 09:00 UTC", "weekday"),

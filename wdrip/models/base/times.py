@@ -30,7 +30,7 @@ _MONTHS = ("JAN", "FEB", "MAR", "APR", "MAY", "JUN", "JUL", "AUG", "SEP", "OCT",
 _WEEKDAYS = ("MON", "TUE", "WED", "THU", "FRI", "SAT", "SUN")
 _MONTH = f"(?P<month>{'|'.join(_MONTHS)})"
 _DATES = (
-    r"(?P<year>\d{4}) ?[-/.年] ?(?P<month>\d\d?) ?[-/.月] ?(?P<day>\d\d?)(?!\d)(?: ?日)?(?P<rest>.*)",
+    r"(?P<year>\d{4}) ?[-/.年] ?(?P<month>\d\d?) ?[-/.月] ?(?P<day>\d\d?)(?!\d)(?: ?[日号])?(?P<rest>.*)",
     r"(?P<year>\d{4})(?P<month>\d\d)(?P<day>\d\d)(?!\d)(?P<rest>.*)",
     r"(?P<week>\d{4}-?W\d\d(?:-?\d)?)(?!\d)(?P<rest>.*)",
     rf"(?P<day>\d\d?) {_MONTH} (?P<year>\d{{4}})(?!\d)(?P<rest>.*)",  # kubectl describe
@@ -39,7 +39,7 @@ _DATES = (
 """Excludes 01/02/2026, where the order of day and month depends on the country."""
 _CLOCK_AND_ZONE = re.compile(
     r"""
-    (?:(?:\ ?\D)?(?P<hour>\d\d|\d(?!\d))
+    (?:(?:\ ?[T\W_])?(?P<hour>\d\d|\d(?!\d))
         (?: (?P<colon>:)?(?P<minute>\d\d)
             (?: (?(colon):)(?P<second>\d\d) (?: (?(colon)[.,:]|[.,]?)(?P<fraction>\d+) )? )?
         )?
@@ -59,7 +59,7 @@ _TWO_CLOCKS = re.compile(r"(?<![T:\d])\d\d?:?\d\d(?::?\d\d)?-\d\d?:?\d\d(?::?\d\
 """Two times of day. A time with its zone has a `T` before the first, or a space before the second."""
 _HYPHEN_AS_SEPARATOR = re.compile(r"\d{4}(?:\D\d\d?\D\d\d?|\d{4})(?:-\d[\d:]*|\D\d\d?-00)")
 """A time of day that ISO 8601 reads as a zone, as in `2026-01-31-09:00` and `2026-01-31_09-00`."""
-_SHORT_RANGE = re.compile(r"(?<![T:\d])\d\d?:\d\d-(\d\d?)$")
+_SHORT_RANGE = re.compile(r"(?<![T:\d])\d\d?:?\d\d-(\d\d?)$")
 """A range whose end is only a minute or an hour, as in `14:02-05` and `9:30-10`."""
 _LONGEST_RANGE_OVER_MIDNIGHT = timedelta(hours=4)
 

@@ -133,6 +133,8 @@ def _require_known(
             raise InvalidInput(field, _RESERVED, _SET_BY_WDRIP[name])
         if _TAKES_A_FILE.fullmatch(name):
             raise InvalidInput(field, "names a file, and your files are not on the masters", _LEAVE_OUT)
+        if name.endswith(("-port", "-port-range")):
+            _require_ports(field, component.extra_args[name])
         if known is None:
             raise InvalidInput(
                 field,
@@ -162,6 +164,8 @@ def require_kubelet_fields(config: ClusterConfig, version: str) -> None:
         # In Python, a bool is also an int.
         if not isinstance(value, _TYPES[kind]) or (isinstance(value, bool) and kind != kinds.BOOLEAN):
             raise InvalidInput(field, f"must be {kind}", "see the reference of KubeletConfiguration")
+        if name.endswith(("port", "Port")):
+            _require_ports(field, value)
         if isinstance(value, dict):
             _require_values(field, kind, value)
             if kind == kinds.MAPPING:
@@ -193,6 +197,11 @@ def _require_nested_fields(path: str, value: object) -> None:
         raise InvalidInput(f"kubernetes.kubelet.{path}", problem, _suggest(path, kinds.NESTED_FIELDS))
     for name, item in value.items():
         _require_nested_fields(f"{path}.{name}", item)
+
+
+def _require_ports(field: str, value: object) -> None:
+    if any(len(port) > 5 or int(port) > 65535 for port in re.findall("[1-9][0-9]*", str(value))):
+        raise InvalidInput(field, "has a port above 65535", "correct the port")
 
 
 def _require_duration(path: str, value: object) -> None:

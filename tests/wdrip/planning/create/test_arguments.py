@@ -173,3 +173,19 @@ def test_an_argument_of_oidc_needs_an_issuer_and_a_client() -> None:
     require_arguments(configured(apiServer=server, oidc=oidc), "v1.37.3", known)
     with pytest.raises(InvalidInput, match=r"oidc-signing-algs: .*issuer"):
         require_arguments(configured(apiServer=server), "v1.37.3", known)
+
+
+@pytest.mark.parametrize(
+    ("settings", "field"),
+    [
+        ({"kubelet": {"healthzPort": 99999}}, "kubelet.healthzPort"),
+        ({"kubelet": {"port": 65536}}, "kubelet.port"),
+        (
+            {"apiServer": {"extraArgs": {"service-node-port-range": "30000-99999"}}},
+            "apiServer.extraArgs.service-node-port-range",
+        ),
+    ],
+)
+def test_a_port_above_65535_is_refused(settings, field):
+    error = refusal(configured(**settings))
+    assert (error.field, error.problem) == (f"kubernetes.{field}", "has a port above 65535")

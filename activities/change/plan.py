@@ -26,13 +26,11 @@ from activities.support.clients import ActivityGroup, Clients
 from wdrip.clients.ecs import EcsClient
 from wdrip.clients.ecs_catalogue import is_image_family
 from wdrip.errors import InvalidInput, WdripError
-from wdrip.models.base.version import minor
 from wdrip.models.change.plan import ChangePlan, ChangeRequest, PlanTask
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.mistakes import require_no_new_mistakes
 from wdrip.models.config.node_setup import NodeSetup
-from wdrip.models.config.optional_addon import OLDEST_KUBERNETES
 from wdrip.models.config.provider import Provider
 from wdrip.models.observation.cluster import MachineState
 from wdrip.models.package import PackageVersions
@@ -47,8 +45,7 @@ from wdrip.planning.change.machines import (
 from wdrip.planning.change.plan import plan_request, require_well_formed, with_findings, with_plan_digest
 from wdrip.planning.change.pod_network import LIST_POLICIES, begins_enforcing, warn_of_policies
 from wdrip.planning.change.rollback import plan_finalize, plan_rollback, require_rollback
-from wdrip.planning.create.optional_addons import choose_policy_package
-from wdrip.planning.create.safe_defaults import describe_obstacles
+from wdrip.planning.create.safe_defaults import choose_package, describe_obstacles
 from wdrip.planning.create.worker_count import require_no_workers
 from wdrip.planning.etcd.quorum import has_quorum
 from wdrip.store.backups import BackupStore
@@ -115,10 +112,7 @@ def _plan_forward(
         )
         request = with_value(request, "config.iaas.image", image)
     elif request.safe_defaults:
-        # If the cluster's own package is too old to enforce NetworkPolicies, another one provides the image.
-        package = record.software
-        if minor(record.kubernetes_version) >= OLDEST_KUBERNETES:
-            package = choose_policy_package([package, *packages]) or package
+        package = choose_package(record, packages)
         request = request.model_copy(update={"config": with_safe_defaults(record.config, package)})
         notes = list(describe_obstacles(record.config, package))
     plan = plan_request(

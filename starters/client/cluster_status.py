@@ -5,6 +5,7 @@ It never calls a cluster's own API server, which may be the thing that is broken
 
 import asyncio
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from functools import partial
@@ -167,6 +168,12 @@ async def _read_facts(client: Service | str, bucket: "Bucket", record: ClusterRe
         from_bucket("deltas", lambda: read_recording(bucket, facts.backups or BackupIndex(), record)),
     )
     facts.sandboxes = sandboxes or []
+    if record.config.addons.network_policy is None:
+        from activities.store.packages import read_package_index
+
+        # Without the index, the status only advises an upload that may be needless.
+        with suppress(WdripError):
+            facts.packages = (await asyncio.to_thread(read_package_index, bucket)).packages
     if memory is not None:
         facts.memory, facts.observed_at = memory.memory, memory.at
     return facts

@@ -1,5 +1,6 @@
 """Derives a cluster's health and status from what was read about it. Does no I/O."""
 
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 
@@ -26,6 +27,7 @@ from wdrip.models.cluster.digests import DesiredSpecs, runs_package
 from wdrip.models.cluster.progress import ChangeProgress, Progress, StepStatus, describe_wait
 from wdrip.models.cluster.record import ClusterRecord, Phase, Versions
 from wdrip.models.cluster.rotation_advice import describe_interruption, describe_waiting
+from wdrip.models.package import PackageEntry
 from wdrip.models.reconcile.dependents import Dependent, NameList
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Memory
@@ -35,6 +37,7 @@ from wdrip.models.sandbox.drill import FullDrills
 from wdrip.models.sandbox.machine import SandboxMachine
 from wdrip.planning.backup.health import describe_failed_drill, evaluate_backup_health
 from wdrip.planning.create.safe_defaults import (
+    choose_package,
     describe_obstacles,
     describe_plain_disks,
     describe_plain_pool_disks,
@@ -67,6 +70,8 @@ class Facts:
     """As stored at `observed_at`."""
     full_drills: FullDrills | None = None
     sandboxes: list[SandboxMachine] = field(default_factory=list)
+    packages: Sequence[PackageEntry] = ()
+    """The bucket's, if the cluster lacks the enforcement of NetworkPolicies."""
 
 
 def build_status(
@@ -96,6 +101,7 @@ def build_status(
     else:
         health = ClusterHealth.PROGRESSING if activity else ClusterHealth.HEALTHY
     entries = facts.backups.entries if facts.backups else ()
+    package = choose_package(record, facts.packages)
     waiting = progress if progress and progress.waiting_for else None
     return ClusterStatus(
         name=record.name,
@@ -119,11 +125,11 @@ def build_status(
         asked=record.asked,
         actual=record.actual,
         package=record.package,
-        lacks={default.key: default.title for default in list_available(record.config, record.software)}
+        lacks={default.key: default.title for default in list_available(record.config, package)}
         if phase is Phase.RUNNING
         else {},
         limits=[
-            *describe_obstacles(record.config, record.software),
+            *describe_obstacles(record.config, package),
             *describe_plain_disks(record.config),
             *describe_plain_pool_disks(record.config, facts.objects.node_pools if facts.objects else ()),
         ],

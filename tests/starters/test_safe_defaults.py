@@ -10,6 +10,7 @@ from tests.starters.changes import Output, cluster
 from tests.starters.conftest import User
 from tests.starters.errors import assert_invalid, error_line
 from tests.starters.statuses import facts, record, status_of
+from tests.wdrip.planning.change.clusters import V36
 from tests.world import change_activities
 from wdrip.planning.change.differences import with_safe_defaults, with_value
 from wdrip.planning.change.plan import plan_request
@@ -33,6 +34,14 @@ def test_an_old_cluster_is_healthy_and_names_what_it_lacks() -> None:
     assert "lacks: encrypted Secrets, encrypted disks, an audit log, reserved resources" in format_tree(
         status
     )
+
+
+def test_an_old_cluster_can_have_policies_once_the_bucket_has_a_new_package() -> None:
+    old = record(software=V36, actual=V36.versions)
+    uploaded = V36.model_copy(update={"has_policy_image": True})
+    before, after = (status_of(facts(record=old, packages=packages)) for packages in ([V36], [V36, uploaded]))
+    assert "addons.networkPolicy" not in before.lacks and "wdrip build" in before.limits[0]
+    assert "addons.networkPolicy" in after.lacks and not after.limits
 
 
 def test_a_new_cluster_lacks_nothing_and_names_a_disk_that_cannot_be_encrypted() -> None:

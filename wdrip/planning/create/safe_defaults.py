@@ -11,10 +11,13 @@ from dataclasses import dataclass
 from wdrip.errors import InvalidInput
 from wdrip.models.api.node_pool import NodePoolSpec
 from wdrip.models.api.stored_objects import StoredObject
+from wdrip.models.base.version import minor
+from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.disk import ZONES_WITHOUT_ENCRYPTION
+from wdrip.models.config.optional_addon import OLDEST_KUBERNETES
 from wdrip.models.package import PackageEntry
-from wdrip.planning.create.optional_addons import explain_no_policies
+from wdrip.planning.create.optional_addons import choose_policy_package, explain_no_policies
 from wdrip.planning.workloads.reservation import TIERS, list_own_reservations
 
 
@@ -68,6 +71,16 @@ SAFE_DEFAULTS = (
         find_obstacle=lambda config, _: "" if config.network.is_ours else "that is up to its own pod network",
     ),
 )
+
+
+def choose_package(record: ClusterRecord, packages: Iterable[PackageEntry]) -> PackageEntry | None:
+    """Return the package that decides which defaults an existing cluster can have.
+
+    If its own is too old to enforce NetworkPolicies, another of the bucket's `packages` provides the image.
+    """
+    if minor(record.kubernetes_version) < OLDEST_KUBERNETES:
+        return record.software
+    return choose_policy_package([record.software, *packages]) or record.software
 
 
 def list_available(

@@ -162,7 +162,7 @@ def _observe_step(access: Access, task: StepWatchTask) -> StepPreemption | None:
         return StepPreemption(reason=reason)
     # No pass runs during a step, and a blocked drain can last a day.
     watched = tuple(problem for problem in context.memory.problems if problem.is_watched)
-    is_news = {problem.subject for problem in watched} != set(task.watched)
+    is_news = {problem.label for problem in watched} != set(task.watched)
     return StepPreemption(reason="", problems=watched) if is_news else None
 
 

@@ -201,7 +201,7 @@ class StepRunner:
             error = watch.exception()
             if error is None and (problems := watch.result().problems) is not None:
                 self._cluster.events.observe_during_step(problems)
-                watched = tuple(problem.subject for problem in problems)
+                watched = tuple(problem.label for problem in problems)
                 continue
             if error is None:
                 task.preempt(watch.result().reason)

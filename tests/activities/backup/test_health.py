@@ -39,13 +39,13 @@ async def test_check_reports_each_problem_with_its_reason(
     date = add_entry(cloud, name, datetime.now(UTC) + timedelta(minutes=1))
     assert (await check(client, cloud, unique)).reason == "BackupRecent"
 
-    result = FullDrillResult(date=date, finished_at=datetime.now(UTC), ok=False)
+    result = FullDrillResult(date=date, finished_at=datetime.now(UTC), ok=False, reason="a Secret is damaged")
     SandboxStore(cloud.bucket(unique.provider), name, unique.uid).write_full_drills(
         FullDrills(cluster_uid=unique.uid, last_started=result.finished_at, result=result)
     )
     drilled = await check(client, cloud, unique)
     assert drilled.reason == "DrillFailed"
-    assert f"wdrip backup verify {name} --full" in drilled.message
+    assert f"(a Secret is damaged); repeat it: `wdrip backup verify {name} --full`" in drilled.message
 
     handle = client.get_schedule_handle(names.backup_schedule_id(name))
     await handle.pause(note="under investigation")

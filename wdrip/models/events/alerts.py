@@ -34,13 +34,28 @@ _DOWN = (
     Reason.ETCD_CORRUPT,
     Reason.ETCD_FULL,
 )
+_BACKUPS_INCOMPLETE = (
+    Reason.RECORDING_BEHIND,
+    Reason.RECORDING_GAP,
+    Reason.RECORDING_BAD,
+    Reason.BACKUP_NOT_COPIED,
+)
+_NO_BACKUPS = (
+    Reason.BACKUPS_UNSCHEDULED,
+    Reason.BACKUPS_PAUSED,
+    Reason.BACKUP_BAD,
+    Reason.BACKUP_TOO_OLD,
+    Reason.BACKUP_FAILED,
+    Reason.BACKUP_MISSED,
+    Reason.BACKUPS_UNKNOWN,
+)
 
 
 def rate_severity(reason: str) -> int:
-    """Return 2 if the cluster is or may be down, 1 if a master has failed, and otherwise 0."""
-    if reason in _DOWN:
+    """Return 2 if the cluster or its backups are or may be down, 1 if a part has failed, and otherwise 0."""
+    if reason in (*_DOWN, *_NO_BACKUPS):
         return 2
-    return 1 if reason in _DEGRADED else 0
+    return 1 if reason in (*_DEGRADED, *_BACKUPS_INCOMPLETE) else 0
 
 
 class Alert(BaseModel):
@@ -59,11 +74,11 @@ class Alert(BaseModel):
     """Since when the problem has been more severe than `severity`."""
 
     def update_severity(self, severity: int, now: datetime) -> None:
-        """Record when an announced UNHEALTHY alert gets worse, so that it can be announced again.
+        """Record when an announced alert gets worse, so that it can be announced again.
 
         It counts as worse while `severity` exceeds the lowest severity since the announcement.
         """
-        if self.problem.kind is not EventKind.UNHEALTHY:
+        if self.problem.kind not in (EventKind.UNHEALTHY, EventKind.BACKUPS_FAILING):
             return
         is_worse = self.announced is not None and severity > self.severity
         self.worse_since = (self.worse_since or now) if is_worse else None
@@ -91,8 +106,8 @@ class Alerts(BaseModel):
 
     @property
     def watched(self) -> tuple[str, ...]:
-        """The subjects of the open problems that may also end during a step. See `Problem.is_watched`."""
-        return tuple(alert.problem.subject for alert in self.open if alert.problem.is_watched)
+        """The labels of the open problems that may also end during a step. See `Problem.is_watched`."""
+        return tuple(alert.problem.label for alert in self.open if alert.problem.is_watched)
 
     def observe(
         self,

@@ -42,6 +42,11 @@ class Problem(Compact):
         """True if it is announced and resolved even while a long step runs."""
         return self.reason == Reason.STALLED or self.kind is EventKind.BACKUPS_FAILING
 
+    @property
+    def label(self) -> str:
+        """Tells watched problems apart. Those of the backups have no subject."""
+        return self.subject or self.reason
+
     def describe(self) -> str:
         """Return the cause and the remedy in one line."""
         if self.kind is EventKind.BACKUPS_FAILING:

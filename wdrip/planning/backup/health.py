@@ -8,6 +8,7 @@ from wdrip.models.backup.health import BackupDue, BackupHealth
 from wdrip.models.backup.index import DATE_FORMAT, BackupEntry, BackupIndex, VerificationKind
 from wdrip.models.backup.timeline import Recording
 from wdrip.models.base.cron import Cron
+from wdrip.models.base.text import truncate_bytes
 from wdrip.models.config.backup_policy import BackupPolicy
 from wdrip.models.sandbox.drill import FullDrills
 
@@ -101,7 +102,9 @@ def describe_failed_drill(drills: FullDrills | None, cluster: str) -> str:
     """Return the problem and its remedy if the latest full drill has failed; otherwise an empty string."""
     if drills is None or drills.result is None or drills.result.ok:
         return ""
-    return f"the latest full drill failed; repeat it: `wdrip backup verify {cluster} --full`"
+    # Short enough for a `Text`, with the date of the last good backup.
+    cause = truncate_bytes(drills.result.reason, 120)
+    return f"the latest full drill failed ({cause}); repeat it: `wdrip backup verify {cluster} --full`"
 
 
 def find_due_backup(

@@ -35,6 +35,13 @@ def test_a_lasting_minor_problem_does_not_silence_a_worse_one() -> None:
     assert told == [(5, MINOR.reason), (15, MASTER.reason), (25, DOWN.reason)]
 
 
+def test_a_failed_drill_does_not_silence_backups_that_stop() -> None:
+    reasons = ("DrillFailed", "RecordingGap", "BackupMissed", "BackupTooOld")
+    problems = [Problem(kind=Kind.BACKUPS_FAILING, reason=reason, message="why") for reason in reasons]
+    told = announced(*(problem for problem in problems for _ in range(2)))
+    assert told == [(5, "DrillFailed"), (15, "RecordingGap"), (25, "BackupMissed")]
+
+
 @pytest.mark.parametrize("between", [MINOR, None])
 def test_a_second_outage_is_announced_although_the_cluster_was_never_well_again(between) -> None:
     assert announced(DOWN, DOWN, between, DOWN, DOWN) == [(5, DOWN.reason), (20, DOWN.reason)]

@@ -110,7 +110,7 @@ def release_pool(api: ClusterApi, name: str) -> None:
 
 def _recreate_objects(api: ClusterApi, stored: StoredObjects) -> None:
     """Recreate the stored objects. If one is refused, raises PermanentError after creating the others."""
-    refusals: list[str] = []
+    refusals: list[WdripError] = []
     with _collect_refusal(refusals):
         api.create_if_missing("mastersets", resources.restored_manifest("MasterSet", stored.master_set))
     crds = read_crds(api)
@@ -131,7 +131,7 @@ def _recreate_objects(api: ClusterApi, stored: StoredObjects) -> None:
                 # A user deleted this pool before the CRD was deleted.
                 api.delete_node_pool(pool.name)
     if refusals:
-        raise PermanentError(refusals[0])
+        raise PermanentError(str(refusals[0])) from refusals[0]
     if without_copy:
         raise PermanentError(
             f"there is no copy of {', '.join(without_copy)}, which the deletion of an earlier CRD is still "
@@ -140,14 +140,14 @@ def _recreate_objects(api: ClusterApi, stored: StoredObjects) -> None:
 
 
 @contextmanager
-def _collect_refusal(refusals: list[str]) -> Iterator[None]:
+def _collect_refusal(refusals: list[WdripError]) -> Iterator[None]:
     """Append a refusal by the API server to `refusals` instead of raising it."""
     try:
         yield
     except WdripError as error:
         if extract_refusal(error) is None:
             raise
-        refusals.append(str(error))
+        refusals.append(error)
 
 
 def _has_foreign_finalizer(api: ClusterApi, name: str) -> bool:

@@ -267,7 +267,7 @@ def check_last_replicas(
     return spares_last_replicas(pods, ready_nodes, drained, keep)
 
 
-def await_copies(api: ClusterApi, node: str, claims: Collection[str]) -> str:
+def await_copies(api: ClusterApi, node: str, claims: Collection[str]) -> str | PermanentError:
     """Wait until the other replicas of the Node's local volumes are Ready. Return why not at the deadline.
 
     claims: `namespace/name` of the volumes' claims. A Node that is not Ready needs no other replica.
@@ -278,12 +278,12 @@ def await_copies(api: ClusterApi, node: str, claims: Collection[str]) -> str:
         if datetime.now(UTC) >= until:
             return why
         what = f"the other replicas of the local volumes of {node} to be Ready"
-        activity.heartbeat(WaitHeartbeat(waiting_for=what, since=since, until=until, seen=why))
+        activity.heartbeat(WaitHeartbeat(waiting_for=what, since=since, until=until, seen=str(why)))
         pause(ROUND_SECONDS)
     return ""
 
 
-def _why_last_copy(api: ClusterApi, node: str, claims: Collection[str]) -> str:
+def _why_last_copy(api: ClusterApi, node: str, claims: Collection[str]) -> str | PermanentError:
     namespaces = sorted({claim.partition("/")[0] for claim in claims})
     try:
         ready_nodes = {one.name for one in map(node_state, api.list_node_summaries()) if one.is_ready}
@@ -298,7 +298,8 @@ def _why_last_copy(api: ClusterApi, node: str, claims: Collection[str]) -> str:
             if why := why_last_copy(node, own, replicas, desired or 0, ready_nodes):
                 return why
     except WdripError as error:
-        return f"cannot check whether its local volumes have other copies: {error}"
+        failure = PermanentError(f"cannot check whether its local volumes have other copies: {error}")
+        return with_refusal(failure, extract_refusal(error))
     return ""
 
 

@@ -81,7 +81,7 @@ def drain_working_master(
 
 def _require_copies(api: ClusterApi, node: str, claims: set[str]) -> None:
     if why := await_copies(api, node, claims):
-        raise PermanentError(why)
+        raise PermanentError(why) if isinstance(why, str) else why
 
 
 def _await_ready(

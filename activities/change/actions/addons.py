@@ -17,6 +17,7 @@ from wdrip.clients.kubernetes.objects.addons import addon_pod, daemon_set_addon
 from wdrip.clients.kubernetes.objects.fields import Json, get_map
 from wdrip.clients.kubernetes.own_objects import OwnObjectsApi, describe_object, is_ours
 from wdrip.errors import PermanentError, WdripError
+from wdrip.models.base.refusal import extract_refusal
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.optional_addon import NETWORK_POLICY, OptionalAddon
 from wdrip.models.package import POLICY_IMAGE, PackageEntry
@@ -189,6 +190,9 @@ def _replace_next_pod(api: ClusterApi, daemon_set: Json, held_nodes: set[str]) -
         held_nodes, daemon_set_addon(daemon_set), generation, pods
     )
     rejection = api.evict(SYSTEM, next_pod) if next_pod else None
+    if rejection and extract_refusal(rejection):
+        # The new image is not at fault, so the stage waits for the user without a rollback.
+        raise rejection
     return updated, str(rejection or progress)
 
 

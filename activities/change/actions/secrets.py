@@ -51,16 +51,18 @@ def rewrite_secrets(clients: Clients, record: ClusterRecord) -> list[str]:
         results = run_parallel(calls, PARALLEL_NAMESPACES)
     not_rewritten = sum(map(len, by_namespace.values())) - sum(count for count, _ in results)
     if not_rewritten:
-        first_refusal = next(refusals[0] for _, refusals in results if refusals)
+        first = next(refusals[0] for _, refusals in results if refusals)
         state = "lack the current encryption key" if record.rotation else "be unencrypted"
-        raise PermanentError(f"{not_rewritten} of the Secrets may still {state}: {first_refusal}")
+        raise PermanentError(f"{not_rewritten} of the Secrets may still {state}: {first}") from first
     return []
 
 
-def _rewrite_namespace(api: OwnObjectsApi, namespace: str, secrets: list[str]) -> tuple[int, list[str]]:
+def _rewrite_namespace(
+    api: OwnObjectsApi, namespace: str, secrets: list[str]
+) -> tuple[int, list[WdripError]]:
     """Rewrite a namespace's Secrets. Return how many succeeded, and the errors of the others."""
     count = 0
-    refusals: list[str] = []
+    refusals: list[WdripError] = []
     for name in secrets:
         raise_if_cancelled()
         activity.heartbeat(Pending(seen=f"{count} of {len(secrets)} Secrets in {namespace} are rewritten"))
@@ -71,7 +73,7 @@ def _rewrite_namespace(api: OwnObjectsApi, namespace: str, secrets: list[str]) -
             # Let Temporal retry a temporary error, unless it comes from admission or RBAC.
             if isinstance(error, TemporaryError) and extract_refusal(error) is None:
                 raise
-            refusals.append(str(error))
+            refusals.append(error)
             if len(refusals) == MAX_REFUSALS:
                 break
     return count, refusals

@@ -227,6 +227,8 @@ def _drop_future_entries(memory: Memory, at: datetime) -> Memory:
     """Drop the entries that are dated in the future, as happens when the clock is set back."""
     latest = at + _MAX_CLOCK_SKEW
     memory = memory.forget(lambda attempt: attempt.finished > latest)
+    if memory.masters_worked and memory.masters_worked > latest:
+        memory = memory.model_copy(update={"masters_worked": None})
     changes: dict[str, Sized] = {
         "first_seen": {key: since for key, since in memory.first_seen.items() if since <= latest},
         "certificates": {

@@ -95,3 +95,8 @@ def test_a_failed_rejoin_goes_on_protecting_the_data_disks_of_a_machine_that_wor
     memory = memory.record(attempt("i-1", StepKind.JOIN_WORKER, Outcome.FAILED, 0, cause=Cause(setup=True)))
     known = observe(memory, [ready(WORKER)], 3 * DAY, machines)[0].machine("i-1")
     assert (known.phase, known.has_failed_rejoin) == (MachinePhase.READY, True)
+
+
+def test_work_on_the_masters_that_a_wrong_clock_has_dated_delays_no_join():
+    memory, _ = observe(Memory(masters_worked=NOW + DAY), [], timedelta(minutes=30))
+    assert memory.machine("i-1").phase is MachinePhase.FAILED

@@ -9,6 +9,7 @@ from activities.healing.steps import MachineSteps
 from tests.activities.masters.databases import NODE, add_database, fail_to_list, give_consent
 from tests.activities.scripted import Json, ScriptedApi, budget_item, node_item, pod_item
 from tests.activities.step_helpers import cloud, masters, record, task
+from wdrip.errors import TemporaryError
 from wdrip.models.reconcile.attempt import Attempt, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 
@@ -184,10 +185,10 @@ def test_pod_that_becomes_the_last_ready_replica_while_its_eviction_is_refused_s
     other = api.add("web-2", HEIR)
     api.starts = False
 
-    def refuse_once(_namespace: str, _pod: str) -> str:
+    def refuse_once(_namespace: str, _pod: str) -> TemporaryError:
         other["status"] = PULLING
         del api.evict
-        return "the admission webhook does not answer"
+        return TemporaryError("the admission webhook does not answer")
 
     api.evict = refuse_once
     assert "web-2: ImagePullBackOff" in failure(drain())

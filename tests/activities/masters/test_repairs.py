@@ -10,7 +10,7 @@ from activities.machine import drain
 from tests.activities.conftest import Run
 from tests.activities.scripted import ScriptedCloud, node_item, pod_item
 from tests.activities.step_helpers import cloud, masters, outcomes, record, task
-from wdrip.errors import TemporaryError
+from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.base.refusal import find_refusal
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.reconcile.attempt import Outcome
@@ -80,11 +80,11 @@ def test_refused_cordon_fails_the_drain_and_names_the_webhook(
 def test_refused_eviction_names_the_webhook_and_what_to_do(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def refuse(*_arguments: object) -> str:
+    def refuse(*_arguments: object) -> PermanentError:
         # The drain's time ends during this round.
         later = drain.datetime.now(UTC) + timedelta(hours=1)
         monkeypatch.setattr(drain, "datetime", SimpleNamespace(now=lambda _zone: later))
-        return 'admission webhook "guard.example.com" denied the request: no'
+        return PermanentError('admission webhook "guard.example.com" denied the request: no')
 
     masters(cloud, record)
     name = "192.168.0.1.i-m1"

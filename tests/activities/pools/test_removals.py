@@ -14,7 +14,7 @@ from tests.activities.scripted import ScriptedCloud, budget_item, pod_item, pool
 from tests.activities.step_helpers import indexed, task
 from wdrip import names
 from wdrip.clients.errors import ForbiddenError
-from wdrip.errors import TakenOverError, TemporaryError
+from wdrip.errors import PermanentError, TakenOverError, TemporaryError
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.reconcile.attempt import Attempt, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
@@ -167,10 +167,10 @@ def test_denied_eviction_is_retried(
     cloud: ScriptedCloud, node: str, shrink: Shrink, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     cloud.api.pods = [pod_item("web", node)]
-    answers = iter([DENIED, DENIED, ""])
+    answers = iter([PermanentError(DENIED), PermanentError(DENIED), None])
     evict = cloud.api.evict
 
-    def denies_twice(namespace: str, pod: str) -> str:
+    def denies_twice(namespace: str, pod: str) -> PermanentError | None:
         return next(answers) or evict(namespace, pod)
 
     monkeypatch.setattr(cloud.api, "evict", denies_twice)

@@ -6,6 +6,7 @@ from tests.activities.pools.hosting import EDIT
 from tests.activities.scripted import budget_item
 from wdrip import names
 from wdrip.clients.ecs_catalogue import InstanceType
+from wdrip.errors import PermanentError
 from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.workload import EXCLUDE_FROM_LOAD_BALANCERS, HOSTNAME, SAFE_TO_EVICT, ZONE
 from wdrip.models.reconcile.decision import Settled
@@ -251,7 +252,7 @@ def test_node_leaves_load_balancers_before_its_drain_and_returns_if_it_stays(clu
     old, seen = cluster.start(1), []
     cluster.deploy("web", old)
     monkeypatch.setattr(
-        cluster.api, "evict", lambda *_: seen.append(dict(cluster.labels(old[0]))) or "denied"
+        cluster.api, "evict", lambda *_: seen.append(dict(cluster.labels(old[0]))) or PermanentError("denied")
     )
     edit(cluster, drain={"timeoutSeconds": 60})
     cluster.run(3)

@@ -21,6 +21,7 @@ from tests.activities.change.actions.changes import (
 )
 from tests.world.addons import addon_item, addon_pod_item, crashing
 from wdrip.errors import PermanentError
+from wdrip.models.base.refusal import Refusal, RefuserKind, extract_refusal, with_refusal
 from wdrip.models.change.transitions import stop_change
 from wdrip.models.change_state.change import StageKind
 from wdrip.models.change_state.template import Template
@@ -77,23 +78,37 @@ def test_kube_proxy_of_a_deleted_node_does_not_hold_up_the_rollout(cluster, api)
     assert [change[2] for change in api.changes if change[0] == "force delete"] == ["left"]
 
 
-@pytest.mark.parametrize("starts", [True, False])
-def test_kube_proxy_is_replaced_pod_by_pod_while_a_held_node_stalls_its_controller(
-    cluster, api, monkeypatch, starts
-):
+def stall_with_held_node(cluster, api):
+    """Return the healthy Nodes, and kube-proxy's outdated pods by Node."""
     hold(cluster.cloud, cluster.record, "i-3")
     proxy, (*healthy, held) = api.system["daemonsets"]["kube-proxy"], api.node_items
     proxy["metadata"]["annotations"] = {"deprecated.daemonset.template.generation": "2"}
     proxy["status"] |= {"desiredNumberScheduled": 3, "updatedNumberScheduled": 0}
     pods = {node: addon_pod_item(node, "kube-proxy", node, ready=node != held) for node in api.node_items}
     api.system_pods[:1] = pods.values()
+    return healthy, pods
+
+
+def test_a_refused_eviction_fails_the_update_with_that_refusal_and_no_rollback(cluster, api, monkeypatch):
+    stall_with_held_node(cluster, api)
+    refusal = Refusal(RefuserKind.VALIDATING_POLICY, "guard", "no")
+    monkeypatch.setattr(api, "evict", lambda *_: with_refusal(PermanentError("it stays"), refusal))
+    with pytest.raises(PermanentError, match=r"^it stays$") as raised:
+        update(cluster)
+    assert extract_refusal(raised.value) == refusal
+
+
+@pytest.mark.parametrize("starts", [True, False])
+def test_kube_proxy_is_replaced_pod_by_pod_while_a_held_node_stalls_its_controller(
+    cluster, api, monkeypatch, starts
+):
+    healthy, pods = stall_with_held_node(cluster, api)
     evicted = []
 
     def replace(_namespace, name):
         evicted.append(name)
         pods[name] |= addon_pod_item(name, "kube-proxy", name, ready=starts)
         pods[name]["metadata"]["labels"]["pod-template-generation"] = "2"
-        return ""
 
     monkeypatch.setattr(api, "evict", replace)
     with nullcontext() if starts else pytest.raises(PermanentError, match="rolled back"):

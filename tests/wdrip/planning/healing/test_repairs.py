@@ -6,6 +6,7 @@ import pytest
 
 from tests.wdrip.planning.masters.leased import LeasedCluster, leased
 from wdrip.models.api.conditions import ConditionType
+from wdrip.models.base.refusal import find_refusal
 from wdrip.models.reconcile.attempt import Attempt, Outcome
 from wdrip.models.reconcile.cause import Cause
 from wdrip.models.reconcile.decision import Act, Settled
@@ -23,7 +24,8 @@ def refuse(cluster: LeasedCluster, step: StepKind, monkeypatch: pytest.MonkeyPat
 
     def refusing(act: Act, started: datetime) -> tuple[Attempt, ...]:
         if act.step is step:
-            return make_failed_attempts(act, started, cluster.now(), f"it failed: {DENIED}")
+            cause = Cause(refusal=find_refusal(DENIED))
+            return make_failed_attempts(act, started, cluster.now(), "it failed", cause)
         return effect(act, started)
 
     monkeypatch.setattr(cluster, "_effect", refusing)

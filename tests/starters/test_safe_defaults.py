@@ -37,7 +37,7 @@ def test_an_old_cluster_is_healthy_and_names_what_it_lacks() -> None:
 
 
 def test_an_old_cluster_can_have_policies_once_the_bucket_has_a_new_package() -> None:
-    old = record(software=V36, actual=V36.versions)
+    old = record(software=V36, actual=record().actual.model_copy(update={"kubernetes": "v1.36.8"}))
     uploaded = V36.model_copy(update={"has_policy_image": True})
     before, after = (status_of(facts(record=old, packages=packages)) for packages in ([V36], [V36, uploaded]))
     assert "addons.networkPolicy" not in before.lacks and "wdrip build" in before.limits[0]

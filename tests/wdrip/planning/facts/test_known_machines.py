@@ -98,5 +98,6 @@ def test_a_failed_rejoin_goes_on_protecting_the_data_disks_of_a_machine_that_wor
 
 
 def test_work_on_the_masters_that_a_wrong_clock_has_dated_delays_no_join():
-    memory, _ = observe(Memory(masters_worked=NOW + DAY), [], timedelta(minutes=30))
+    memory = observe(Memory(), [])[0].model_copy(update={"masters_worked": NOW + DAY})
+    memory, _ = observe(memory, [], timedelta(minutes=30))
     assert memory.machine("i-1").phase is MachinePhase.FAILED

@@ -82,12 +82,13 @@ async def _measure_pass(size: Size) -> list[Ratio]:
 
 
 async def _measure_drain() -> list[Ratio]:
-    """Measure the history of a 24-hour drain, with an observation and a backup every minute."""
+    """Measure the history of a 24-hour drain, with a backup every minute."""
     async with _stage() as stage:
         await stage.create()
         await stage.until(Phase.RUNNING)
         fill(stage, SIZES[1])
-        added = await longest_drain(stage, timedelta(minutes=1), backups=24 * 60)
+        # Observations add no events, and each takes about a second at this size.
+        added = await longest_drain(stage, timedelta(minutes=15), backups=24 * 60)
     title = f"history of a drain of 24 hours, {SIZES[1].title}"
     return [
         Ratio(

@@ -32,7 +32,7 @@ SCENARIOS: dict[tuple[str, str], tuple[int, list[str]]] = {
         [_RECOVERY + "continuous_backup_is_turned_on_for_the_log"],
     ),
     ("starters/client/health.py", "wdrip approve"): (1, [_LOST_QUORUM]),
-    ("starters/client/health.py", "wdrip backup"): (1, [_RECOVERY + "a_failed_full_drill_is_repeated"]),
+    ("wdrip/planning/backup/health.py", "wdrip backup"): (1, [_RECOVERY + "a_failed_full_drill_is_repeated"]),
     ("starters/shared/recovery.py", "wdrip approve"): (
         2,
         [

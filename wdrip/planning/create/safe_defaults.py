@@ -78,9 +78,9 @@ def choose_package(record: ClusterRecord, packages: Iterable[PackageEntry]) -> P
 
     If its own is too old to enforce NetworkPolicies, another of the bucket's `packages` provides the image.
     """
-    if minor(record.kubernetes_version) < OLDEST_KUBERNETES:
-        return record.software
-    return choose_policy_package([record.software, *packages]) or record.software
+    source = choose_policy_package([record.software, *packages]) or record.software
+    is_usable = source is record.software or minor(record.kubernetes_version) >= OLDEST_KUBERNETES
+    return source if is_usable else record.software
 
 
 def list_available(

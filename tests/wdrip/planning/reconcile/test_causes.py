@@ -60,7 +60,9 @@ def test_identical_failures_are_counted_across_wordings() -> None:
 
 def test_a_refusal_is_kept_and_bounded_when_the_detail_is_truncated() -> None:
     step, error = Act(step=StepKind.DRAIN, reason="a test"), f"{'x' * 500} {DENIED} {'机' * 5000}"
-    (attempt,) = make_failed_attempts(step, NOW - timedelta(minutes=1), NOW, error)
+    (attempt,) = make_failed_attempts(
+        step, NOW - timedelta(minutes=1), NOW, error, Cause.from_error(PermanentError(error))
+    )
     assert "guard.example.com" not in attempt.detail
     assert attempt.refusal
     assert attempt.refusal.name == "guard.example.com"

@@ -233,9 +233,18 @@ class SharedStage(Stage):
         as it was asked. Raises RuleBroken."""
         self.happen(events)
         self.run(ENDURANCE)
+        if self.cluster.failing_lists:
+            self._release_unread_masters()
         self.require_pods(RECOVERY_TIME)
         self._require_convergence()
         self.loop.judge.check()
+
+    def _release_unread_masters(self) -> None:
+        """Follow the advice for former masters that are held because their pods could not be listed."""
+        for action in self.loop.memory.actions_needed:
+            host = self.cluster.hosts.get(action.subject)
+            if host and not host.node_pool and "wdrip release" in action.message:
+                self.cluster.released.add(host.id)
 
     def require_pods(self, time: timedelta) -> None:
         """End the faults, and require that the pods run again in that time without a user's help."""

@@ -579,3 +579,12 @@ def test_a_machine_that_is_released_during_its_join_is_replaced(start, monkeypat
     stage.play([Workers(0, 2)])
     assert released[0].node_name not in stage.cluster.nodes
     assert len(stage.sound(POOL)) == 2
+
+
+def test_a_master_whose_node_is_deleted_while_pods_cannot_be_listed_is_held_until_its_release(start) -> None:
+    stage = start(1, 1)
+    (master,) = stage.cluster.masters()
+    stage.play([ListFails(0, "pods", Failure.THROTTLED), NodeDeleted(60, 0)])
+
+    assert stage.cluster.released == {master.id}
+    assert master.id not in stage.cluster.hosts

@@ -340,7 +340,7 @@ def test_only_the_pods_with_these_labels_are_deleted(server: ApiServer, api: Clu
     server.answers[path] = (200, {})
     api.delete_pods("kube-system", "k8s-app=kube-proxy")
     assert [call for call, _, _ in server.asked] == [path]
-    assert server.query == {"labelSelector": ["k8s-app=kube-proxy"]}
+    assert server.query == {"labelSelector": ["k8s-app=kube-proxy"], "gracePeriodSeconds": ["2"]}
 
 
 def test_existing_event_is_not_created_again(server: ApiServer, api: ClusterApi) -> None:

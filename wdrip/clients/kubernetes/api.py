@@ -433,8 +433,12 @@ class ClusterApi(ApplyApi):
         self._patch(f"{NODE_POOLS}/{name}", changes, f"change node pool {name}")
 
     def delete_pods(self, namespace: str, labels: str, except_on: str = "") -> None:
-        """Delete the pods that match `labels` (`key=value`), except those on the Node `except_on`."""
-        path = f"/api/v1/namespaces/{namespace}/pods?labelSelector={quote(labels)}"
+        """Delete the pods that match `labels` (`key=value`), except those on the Node `except_on`.
+
+        They get two seconds to end: a container that is just starting ignores SIGTERM, and its DaemonSet
+        would wait for the whole grace period.
+        """
+        path = f"/api/v1/namespaces/{namespace}/pods?labelSelector={quote(labels)}&gracePeriodSeconds=2"
         if except_on:
             # Pods that are not scheduled yet have not run, so they need no restart.
             path += f"&fieldSelector={quote(f'spec.nodeName!=,spec.nodeName!={except_on}')}"

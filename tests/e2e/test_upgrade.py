@@ -189,6 +189,10 @@ def test_rollback_from_the_middle_of_the_pools_replaces_them_first_and_then_asks
     config_maps = cluster.kubectl("get", "configmap", "-o", "name").split()
     assert "configmap/before-the-upgrade" in config_maps
     assert "configmap/after-the-masters" not in config_maps
+    # The stopped master's Node stays until the recovered cluster has a backup.
+    cluster.stack.until(
+        lambda: NEW not in kubelets(cluster, "kubernetes.io/os=linux"), JOINED_SECONDS, "the old Node to go"
+    )
     assert_runs(cluster, OLD, masters=1, workers=2)
 
 

@@ -161,6 +161,9 @@ class ImmutableError(PermanentError):
 class ForbiddenError(PermanentError):
     """The access key's user is not allowed to do this."""
 
+    permission = ""
+    """The RAM action that was denied, if the cloud has named it."""
+
 
 class OutOfStockError(PermanentError):
     """The zone cannot provide this instance type, disk type or combination now. Others may work."""
@@ -251,7 +254,9 @@ def _find_missing_permission(error: BaseException, text: str) -> ForbiddenError 
         remedy = "exempt wdrip's user or role from the statement"
     else:
         problem, remedy = f"the credentials lack {permission}", POLICY_REMEDY
-    return ForbiddenError(f"{text}: {problem}", remedy=remedy).denied(Denial.PERMISSION)
+    forbidden = ForbiddenError(f"{text}: {problem}", remedy=remedy)
+    forbidden.permission = permission
+    return forbidden.denied(Denial.PERMISSION)
 
 
 def describe_network_failure(error: BaseException) -> str:

@@ -40,8 +40,6 @@ _GROUP_TEMPLATE = {
 }
 """The template to check when no cluster configuration is given. Every stack has a security group."""
 
-_ACTION = re.compile(r"\b(?:lack|forbids) (\w+:\w+)")
-
 _NETWORK_PROBLEM = re.compile(r"VSwitch|SecurityGroup|Vpc|IpAddress|NetworkInterface", re.IGNORECASE)
 """Matches dry-run errors that are caused by a missing or borrowed network, not by the configuration."""
 
@@ -84,8 +82,7 @@ def check_permissions(provider: Provider, clients: Clients) -> Finding:
         try:
             call()
         except ForbiddenError as error:
-            # Prefer the action that the error names.
-            denied.append(match[1] if (match := _ACTION.search(str(error))) else action)
+            denied.append(error.permission or action)
         except InvalidInput:
             raise
         except PermanentError:

@@ -23,7 +23,13 @@ from wdrip.errors import PermanentError, TemporaryError, UnreachableError, Wdrip
 from wdrip.models.api import definitions
 from wdrip.models.api.conditions import Condition
 from wdrip.models.api.definitions import REVISION
-from wdrip.models.api.resources import API_VERSION, MASTER_SET_NAME, POOL_FINALIZER
+from wdrip.models.api.resources import (
+    API_VERSION,
+    MASTER_SET_CRD,
+    MASTER_SET_NAME,
+    NODE_POOL_CRD,
+    POOL_FINALIZER,
+)
 from wdrip.models.backup.health import BackupHealth
 from wdrip.models.base.refusal import extract_refusal
 from wdrip.models.cluster.record import ClusterRecord
@@ -222,13 +228,16 @@ def upgrade_crds(api: ClusterApi) -> None:
     A newer CRD stays, because an older schema would drop fields that users have set. One that is missing or
     being deleted is left to `RestoreDefinitions`.
     """
-    for crd in (definitions.master_set_crd(), definitions.node_pool_crd()):
-        current = api.crd(crd["metadata"]["name"])
+    for name, build in (
+        (MASTER_SET_CRD, definitions.master_set_crd),
+        (NODE_POOL_CRD, definitions.node_pool_crd),
+    ):
+        current = api.crd(name)
         if current is None or "deletionTimestamp" in current["metadata"]:
             continue
         revision = (current["metadata"].get("annotations") or {}).get(definitions.REVISION_ANNOTATION, "")
         if not revision.isdecimal() or int(revision) < definitions.REVISION:
-            api.apply_crd(crd)
+            api.apply_crd(build())
 
 
 def _write_nodes(api: ClusterApi, writes: _ApiWrites, task: StatusTask) -> None:

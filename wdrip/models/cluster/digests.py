@@ -55,9 +55,9 @@ class DesiredSpecs:
 
     @classmethod
     def of(cls, record: ClusterRecord) -> Self:
-        return cls(
-            master_digest(record), worker_digest(record), untagged_specs(record), _setup_digests(record)
-        )
+        masters, workers = master_digest(record), worker_digest(record)
+        untagged = record.untagged or UntaggedSpecs(masters=masters, workers=workers)
+        return cls(masters, workers, untagged, _setup_digests(record))
 
     def is_master_outdated(self, tag: str) -> bool:
         """True if a master's spec tag differs from the desired one. `tag` is empty if it has no tag."""
@@ -119,7 +119,7 @@ def master_digest(record: ClusterRecord) -> str:
 def worker_digest(record: ClusterRecord) -> str:
     """Return the cluster-wide part of the spec digest with which a new worker node is tagged."""
     versions = _versions(record, record.worker_software or record.software)
-    kubelet = record.config.kubernetes.model_dump(mode="json")["kubelet"]
+    kubelet = record.config.kubernetes.model_dump(mode="json", include={"kubelet"})["kubelet"]
     # Without a set-up, the digest must stay what it was before `nodeSetup` existed.
     software = [kubelet, setup.revision] if (setup := record.config.node_setup.all) else kubelet
     return _digest([versions.kubernetes, versions.runtime]) + _join_parts(record, software, "")
@@ -150,7 +150,7 @@ def worker_tag(record: ClusterRecord, pool: NodePoolSpec) -> str:
 
 def untagged_specs(record: ClusterRecord) -> UntaggedSpecs:
     """Return the digests assumed for untagged machines. Store them before the record first changes."""
-    return record.untagged or UntaggedSpecs(masters=master_digest(record), workers=worker_digest(record))
+    return record.untagged or DesiredSpecs.of(record).untagged
 
 
 def tag_with_new_disk(record: ClusterRecord, tag: str, *, master: bool) -> str:

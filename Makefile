@@ -35,9 +35,8 @@ test-long: setup ## the longer tests, in parts of at most 40 minutes: PART=list,
 bench: setup ## the figures as a table; some of them: make bench PARTS="create backup"
 	@hack/bench.sh $(PARTS)
 
-docs: setup ## regenerate the references of configuration, commands and conditions
+docs: setup ## regenerate the references of configuration and conditions
 	@$(BIN)/python hack/configuration_reference.py docs/reference/configuration.md
-	@$(BIN)/python -m hack.command_reference docs/reference/commands.md
 	@$(BIN)/python hack/conditions_reference.py docs/reference/conditions.md
 
 site: setup ## build the documentation site in build/site

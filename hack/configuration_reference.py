@@ -26,6 +26,8 @@ as JSON Schema.
 | `WDRIP_CACHE` | where machine images and packages are stored, instead of `~/.cache/wdrip` |
 | `WDRIP_DOWNLOAD_MIRROR` | base URL under which `wdrip build` finds `dl.k8s.io/…` and `github.com/…` |
 | `WDRIP_DEBUG` | `1` shows tracebacks |
+| `WDRIP_LOG_FORMAT` | `json`: the worker logs objects with `time`, `level`, `logger` and `message`, and for \
+an event of the history also `cluster` and `event` |
 | `WDRIP_BUILD_ID` | the worker's version in Temporal, instead of the one made from release and code, \
 e.g. `0.6.0-1f2e3d4c`; workers of one version must run the same code |
 | `WDRIP_GENERATE_KEY` | `0`: only `wdrip key create` generates a key; set in the container image |

@@ -1,6 +1,6 @@
 """The condition types of MasterSet and NodePool, and every reason that wdrip reports.
 
-docs/reference/conditions.md is generated from this module (`make docs`), with the docstring of each member.
+docs/reference/conditions.md is generated from this module (`make docs`), with the docstring of each type.
 The values are public, so never change one. Models hold them as `str`, so that a reason written by another
 version of wdrip can still be read.
 """

@@ -40,7 +40,7 @@ validation:
   unrecognized_links: warn
   anchors: warn
 
-# The Chinese navigation is derived from `nav`. The other pages point from paths that released versions print.
+# The Chinese navigation is derived from `nav`.
 not_in_nav: |
   /zh/
 
@@ -72,7 +72,7 @@ nav:
       - reference/*
       # Generated from CHANGELOG.md.
       - release-notes.md
-      - Clusters: [reference/clusters/create.md, reference/clusters/*, reference/clusters/delete.md]
+      - Clusters: [reference/clusters/lifecycle.md, reference/clusters/*]
       - Node pools: [reference/pools/node-pools.md, reference/pools/*]
       - Machines: [reference/machines/*]
       - Changes and upgrades: [reference/changes/changing-a-cluster.md, reference/changes/upgrades.md, reference/changes/*]

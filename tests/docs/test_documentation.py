@@ -1,4 +1,4 @@
-"""The manual matches the code: links, paths, steps, commands, and both READMEs."""
+"""The manual matches the code: links, paths, commands, and both READMEs."""
 
 import importlib
 import re
@@ -15,7 +15,6 @@ from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.config_file import ConfigFile
 from wdrip.models.config.kubelet_arguments import POOL_ARGUMENTS
 from wdrip.package import NEWEST_VERSION
-from workflows.create.steps import CREATE_STEPS
 
 _ROOT = Path(__file__).parents[2]
 _DOCUMENTS = sorted([*_ROOT.glob("*.md"), *(_ROOT / "docs").rglob("*.md")])
@@ -90,12 +89,6 @@ def test_every_kubelet_flag_that_a_pool_may_set_is_listed() -> None:
     text = (_ROOT / "docs/reference/pools/node-pools.md").read_text(encoding="utf-8")
     section = text.partition("### Kubelet flags")[2].partition("\n\n")[0]
     assert set(re.findall(r"`([a-z-]+)`", section)) == POOL_ARGUMENTS
-
-
-def test_create_lists_every_step_with_its_deadline() -> None:
-    text = (_ROOT / "docs/reference/clusters/create.md").read_text(encoding="utf-8")
-    rows = re.findall(r"^\| ([^|]+) \| [^|]+ \| (\d+) min \|$", text, re.MULTILINE)
-    assert rows == [(step.title, f"{step.deadline.total_seconds() / 60:.0f}") for step in CREATE_STEPS]
 
 
 def test_both_readmes_have_the_same_commands_and_figures() -> None:

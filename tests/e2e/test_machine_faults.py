@@ -1,5 +1,5 @@
 """Faults beneath the cluster, made on one master of three: what wdrip does about each is in
-docs/reference/healing/faults.md.
+docs/reference/healing/healing.md.
 
 A client writes throughout, since the other two have a quorum. Each fault ends before the next begins.
 """

@@ -1,4 +1,4 @@
-"""The only master lacks CPU: docs/reference/healing/overload.md says what wdrip does, and does not do.
+"""The only master lacks CPU: docs/reference/healing/healing.md says what wdrip does, and does not do.
 
 The share of a core at which an API server gets slow depends on the host, so the tests adjust the machine's
 CPU limit to the response time. Use `pytest -s` to see both.

@@ -12,7 +12,7 @@ from wdrip.store.deltas import decode_delta, list_deltas
 from wdrip.store.replay import merge_events
 
 ACCURACY_SECONDS = 5
-"""As docs/reference/backup/continuous-backup.md states it."""
+"""As docs/reference/backup/backup.md states it."""
 RESUME_SECONDS = 120
 
 

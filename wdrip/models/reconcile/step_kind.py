@@ -53,10 +53,7 @@ _WRITES_RECORD = StepTraits(needs_bucket=True)
 
 
 class StepKind(StrEnum):
-    """One change to a cluster. Each is idempotent, and ends by itself: with an outcome, or at its deadline.
-
-    The pages under docs/reference/ describe them.
-    """
+    """One change to a cluster. Each is idempotent, and ends by itself with an outcome or at its deadline."""
 
     _value_: str
     traits: StepTraits

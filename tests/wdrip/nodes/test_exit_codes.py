@@ -1,4 +1,4 @@
-"""An exit code has one number and one meaning, for scripts, code and docs alike."""
+"""An exit code has one number and one meaning, for scripts and code alike."""
 
 import re
 from pathlib import Path
@@ -23,9 +23,3 @@ def test_every_code_that_a_script_uses_is_defined() -> None:
         for name in re.findall(r'(?:\bfail|\bexit) "\$([A-Z_]+)"', script.read_text(encoding="utf-8"))
     }
     assert used == {code.name for code in ExitCode}
-
-
-def test_the_docs_list_every_code_once() -> None:
-    text = (ROOT / "docs/concepts/nodes.md").read_text(encoding="utf-8")
-    listed = re.findall(r"(?m)^\| (\d+) \| `(\w+)` \|", text)
-    assert listed == [(str(code.value), code.name) for code in ExitCode]

@@ -331,6 +331,9 @@ class TakesOver(Event):
         stage.loop.replace_worker(timedelta())
         if stage.cluster.pools[POOL].spec.strategy is None:
             _keep_machines(stage)
+        else:
+            # A `strategy` that wdrip sees for the first time replaces all outdated machines.
+            stage.loop.judge.kept.clear()
 
 
 @dataclass(frozen=True)

@@ -16,14 +16,17 @@ from wdrip.planning.pools.outdated import find_rollout
 from wdrip.planning.workloads.consent import describe_hold
 
 _ENLARGE_IN_PLACE = "to enlarge a disk in place, see docs/reference/machines/disks.md"
+_REGISTER_AGAIN = "to get its Node back, restart its kubelet"
 
 
 def explain_hold(plane: ControlPlane, machine: MachineState) -> str:
     """Return why the machine is held, and what a user can do about it."""
-    data = plane.node_data(machine)
-    if data.volumes and not machine.subscribed_until and _may_want_larger_disk(plane, machine):
-        node = plane.nodes.get(machine.node_name)
-        return describe_hold(plane.config.clusterid, machine, data, node, _ENLARGE_IN_PLACE)
+    data, node = plane.node_data(machine), plane.nodes.get(machine.node_name)
+    if data.volumes and not machine.subscribed_until:
+        if node is None and machine.status == "Running":
+            return describe_hold(plane.config.clusterid, machine, data, node, _REGISTER_AGAIN)
+        if _may_want_larger_disk(plane, machine):
+            return describe_hold(plane.config.clusterid, machine, data, node, _ENLARGE_IN_PLACE)
     return plane.why_held(machine)
 
 

@@ -190,7 +190,12 @@ class SharedStage(Stage):
         """Name the workloads that lack pods which have run, and still can without the machines in `left`."""
         if not self.cluster.is_quorate():
             return ""
-        return find_down(self.cluster, self.ran, self.sizes(), left, self.list_refused())
+        refused, deleted = self.list_refused(), self.list_deleted_nodes()
+        return find_down(self.cluster, self.ran, self.sizes(), left, refused, deleted)
+
+    def list_deleted_nodes(self) -> set[str]:
+        """Return the Nodes that users have deleted, and that are still absent."""
+        return set()
 
     def list_refused(self) -> list[str]:
         """Return the pools in whose spec a user has made a mistake."""

@@ -30,11 +30,13 @@ def find_down(
     sizes: Mapping[str, int],
     left: Sequence[Host] = (),
     refused: Collection[str] = (),
+    deleted: Collection[str] = (),
 ) -> str:
     """Name the workloads that lack pods which have run and still can; empty if there is none.
 
     ran: the most Ready pods that each workload has had. sizes: how many machines each pool is to have.
     left: the broken machines that only users may replace. refused: the pools with a mistake in their spec.
+    deleted: the Nodes that users have deleted, and that only they may bring back.
     """
     running, down = count_running(cluster), []
     for name, workload in cluster.workloads.items():
@@ -43,7 +45,8 @@ def find_down(
         pods = [pod for pod in cluster.pods.values() if pod.owner.name == name]
         waiting = (pod for pod in pods if not pod.serves)
         excused = sum(
-            _needs_user(cluster, pod, size, workload.pool in refused) or _waits_for(cluster, pod, broken)
+            _needs_user(cluster, pod, size, workload.pool in refused)
+            or _waits_for(cluster, pod, broken, deleted)
             for pod in waiting
         )
         expected = min(ran.get(name, 0), workload.replicas - excused, _count_room(cluster, workload, size))
@@ -71,10 +74,16 @@ def _lacks_zone(cluster: SharedCluster, pod: Pod, unusable: Sequence[Host] = ())
     return all(host.zone != volume.zone or host in unusable for host in working)
 
 
-def _waits_for(cluster: SharedCluster, pod: Pod, broken: Sequence[Host]) -> bool:
-    """Whether the pod cannot run while these machines of its pool stay as they are."""
+def _waits_for(cluster: SharedCluster, pod: Pod, broken: Sequence[Host], deleted: Collection[str]) -> bool:
+    """Whether the pod cannot run while these machines of its pool, and these Nodes, stay as they are."""
     volume, nodes = cluster.volumes.get(pod.name), {host.node_name for host in broken}
     if volume is not None and volume.storage is not Storage.ZONAL and volume.node in nodes:
+        return True
+    if (
+        volume is not None
+        and volume.storage not in (Storage.ZONAL, Storage.HOST_PATH)
+        and volume.node in deleted
+    ):
         return True
     # The pool moves no machine to another zone for a disk while it waits for broken ones.
     return bool(pod.owner.storage and pod.node in nodes) or (

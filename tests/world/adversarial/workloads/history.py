@@ -198,6 +198,10 @@ class WorkloadStage(SharedStage):
             return []
         return super()._list_left_to_users()
 
+    def list_deleted_nodes(self) -> set[str]:
+        """See `SharedStage`."""
+        return self.judge.deleted_nodes - self.cluster.nodes.keys()
+
     def _find_undone(self) -> str:
         """Return possible work that is not done; empty if there is none."""
         cluster, pool = self.cluster, self.cluster.pools.get(POOL)

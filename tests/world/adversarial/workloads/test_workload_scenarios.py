@@ -136,6 +136,26 @@ def test_a_requested_removal_waits_for_consent(start, removal, storage) -> None:
     finish(stage)
 
 
+def test_a_machine_whose_node_was_deleted_says_how_its_data_comes_back(start) -> None:
+    stage = start(3, Workload("db", POOL, 2, storage=Storage.LOCAL))
+    held = stage.cluster.workers(POOL)[0]
+    stage.happen([DeletesNode(60, 1)])
+    stage.run(HOUR)
+    (action,) = stage.loop.memory.actions_needed
+    assert "to get its Node back, restart its kubelet" in action.message
+    assert len(stage.cluster.serving("db")) == 1
+
+    stage.judge.deleted_nodes.clear()
+    stage.cluster.add_node(held.id)
+    stage.run(HOUR)
+    assert (len(stage.cluster.serving("db")), stage.loop.memory.held) == (2, ())
+    assert held in stage.cluster.workers(POOL) and len(stage.cluster.workers(POOL)) == 3
+
+
+def test_only_the_user_brings_back_a_node_that_the_user_has_deleted(start) -> None:
+    start(3, Workload("db", POOL, 2, storage=Storage.LOCAL)).play([DeletesNode(400, 1)])
+
+
 @pytest.mark.parametrize("removal", [DeletesNode(60, 0), Masters(60, 1)], ids=repr)
 def test_a_requested_removal_of_a_master_waits_for_consent(start, removal) -> None:
     stage = start(0, Workload("metrics", "", 2, storage=Storage.LOCAL), masters=3)

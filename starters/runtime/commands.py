@@ -38,7 +38,7 @@ COMMANDS = {
     "scale": "set how many masters a cluster has",
     "schema": "print the JSON Schema of wdrip's files or workflows",
     "status": "show the health of clusters and what they wait for",
-    "token": "generate the token with which machines join a cluster",
+    "token": "generate a value for kubeadmToken, which wdrip ignores",
     "up": "start the local stack: Temporal, the local cloud and a worker",
     "upgrade": "upgrade a cluster's Kubernetes, or roll it back",
     "version": "print the version",

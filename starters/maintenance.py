@@ -35,7 +35,8 @@ def command(
 ) -> int:
     """Show or set the maintenance windows, in which non-urgent work may start.
 
-    etcd defragmentation and early certificate renewal wait for a window. Healing and scaling never do.
+    etcd defragmentation, early certificate renewal and replacements before the cloud's maintenance wait for a
+    window. Healing and scaling never do.
     """
     from starters.client.session import load_config, open_bucket, require_record
     from starters.view.config import window_table

@@ -25,7 +25,7 @@ from wdrip.process_exit import exit_process
     help="Only test the upgrade on a backup in a sandbox, at most one minor version ahead.",
 )
 @click.option("--back", is_flag=True, help="Roll back to the version before the last upgrade.")
-@click.option("--finalize", is_flag=True, help="End the rollback window, and release its backup and package.")
+@click.option("--finalize", is_flag=True, help="End the rollback window, so that its backups can expire.")
 @change_options
 def command(
     *, name: str, version: str | None, rehearse: bool, back: bool, finalize: bool, **flags: Any

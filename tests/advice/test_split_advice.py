@@ -63,7 +63,7 @@ def test_the_released_side_of_a_split_is_replaced_and_the_other_side_is_kept(mas
         kept, discarded = split(stage, patch, keep_lone)
         kept_members = {cluster.member_of(cluster.hosts[master]).id for master in kept}
         stage.run(120 * MINUTE)
-        assert "release the machines of the side whose data you can discard" in loop.decision.message
+        assert "delete, in ECS, the side whose data you can discard" in loop.decision.message
         assert set(cluster.hosts) == hosts
         # The message names one master of each side.
         named = set(loop.decision.message.split())

@@ -82,8 +82,8 @@ def plan_split(plane: ControlPlane) -> Wait | None:
         return None
     message = (
         f"{masters} belong to two etcd clusters that both accept writes (split brain); "
-        "wdrip changes nothing until you release the machines of the side whose data you can discard, "
-        "with their local volumes; the shorter `etcdctl member list` names one side"
+        "wdrip changes nothing until you delete, in ECS, the side whose data you can discard, "
+        "with its local volumes; the shorter `etcdctl member list` names one side"
     )
     return Wait(message=message, until=plane.at + timedelta(minutes=1), reason_code=Reason.ETCD_SPLIT)
 

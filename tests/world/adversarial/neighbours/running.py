@@ -77,14 +77,11 @@ def _lacks_zone(cluster: SharedCluster, pod: Pod, unusable: Sequence[Host] = ())
 def _waits_for(cluster: SharedCluster, pod: Pod, broken: Sequence[Host], deleted: Collection[str]) -> bool:
     """Whether the pod cannot run while these machines of its pool, and these Nodes, stay as they are."""
     volume, nodes = cluster.volumes.get(pod.name), {host.node_name for host in broken}
-    if volume is not None and volume.storage is not Storage.ZONAL and volume.node in nodes:
-        return True
-    if (
-        volume is not None
-        and volume.storage not in (Storage.ZONAL, Storage.HOST_PATH)
-        and volume.node in deleted
-    ):
-        return True
+    if volume is not None and volume.storage is not Storage.ZONAL:
+        # A pod with a `hostPath` starts again on another Node once its own is deleted.
+        is_stranded = volume.node in deleted and volume.storage is not Storage.HOST_PATH
+        if is_stranded or volume.node in nodes:
+            return True
     # The pool moves no machine to another zone for a disk while it waits for broken ones.
     return bool(pod.owner.storage and pod.node in nodes) or (
         bool(broken) and _lacks_zone(cluster, pod, broken)
